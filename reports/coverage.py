@@ -67,12 +67,13 @@ def summarize_untested(result: Result) -> str:
 def list_coverage_notes(result: Result) -> list[str]:
     """Return the caveats that `summarize_untested` does not report."""
     notes = []
+    is_notable = {"servers": result.exit_count, "recovery": result.plan.get("options", {}).get("recovery_limit")}
     for requirement in result.requirements:
         for gap in requirement.gaps:
             is_shown_elsewhere = gap.is_warning or gap.rule == UNCHANGED_LEADER
             if gap.is_tolerated and not is_shown_elsewhere:
                 notes.append(sanitize(gap.detail, limit=800))
-        if requirement.name == "servers" and requirement.shown and result.exit_count:  # allowed, but worth knowing
+        if requirement.shown and is_notable.get(requirement.name):
             notes.append(sanitize(requirement.shown, limit=800))
     return notes + [sanitize(sentence, NOTE_LIMIT) for sentence in result.omitted]
 

@@ -333,6 +333,8 @@ class HttpClient:
             error = self._describe(response)
             if response.status == HTTPStatus.TOO_MANY_REQUESTS:
                 error = Reason.THROTTLED.with_message(error)
+            elif response.status == HTTPStatus.REQUEST_ENTITY_TOO_LARGE:
+                error = Reason.TOO_LARGE.with_message(error)
             elif is_refused and request.name == "transfer" and response.status // 100 == 4:
                 error = Reason.INSUFFICIENT.with_message(error)
             raise RequestError(error, is_definite=is_refused)

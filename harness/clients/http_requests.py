@@ -318,7 +318,9 @@ def _check_expression(flag: str, expression: str) -> None:
         search(expression, {})
     except JMESPathError as error:
         reason = str(error).splitlines()[0].rstrip(":")
-        raise PlanError(f"{flag}: `{expression}` is not a JMESPath expression ({reason}).") from error
+        raise PlanError(
+            f"{flag}: `{expression}` is not a JMESPath expression ({reason}). Literals need backticks."
+        ) from error
 
 
 def _to_jmespath(place: str) -> str:

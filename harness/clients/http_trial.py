@@ -389,6 +389,8 @@ class Trial:
         request = self._find_request(f)
         sent = f"`{request.method} {request.path}` ({request.option} in a plan)"
         response = f"{self._name(f)} got `{error}` from {self._node}, for {sent}"
+        if completion.reason is Reason.UNEXPECTED and request.ok:
+            response += ". Check http_ok, where literals such as `true` need backticks"
         if completion.reason is Reason.UNEXPECTED or error.startswith("SSLCertVerificationError"):
             # These are permanent, unless the service is still starting.
             self._deadline_s = min(self._deadline_s, asyncio.get_running_loop().time() + PERMANENT_ERROR_GRACE_S)

@@ -301,7 +301,7 @@ def _need_passed_probes(run: RecordedRun) -> Iterator[CoverageGap]:
         alike[result.probe, result.ending, result.problem].append(result)
     for results in alike.values():
         first = results[0]
-        detail = _describe_failure(first, [result.node for result in results])
+        detail = _describe_failure(first, [result.node for result in results if result.node])
         if exemption := _find_exemption(first.probe, first.node, run):
             detail += f" This may not be a bug: {exemption.reason}."
         yield CoverageGap(detail, _advise_on_probe(first, run), rule=f"probe {first.probe}")
@@ -445,6 +445,10 @@ def _need_tested_limit(run: RecordedRun) -> Iterator[CoverageGap]:
             yield CoverageGap(detail, "Many probes failed, but the baseline is too short to compare: raise --interval.")
         elif coarse or not any(healed_s <= time_s <= healed_s + limit_s + run.plan.op_timeout_s for time_s in sent_s):
             yield CoverageGap(detail, is_tolerated=True, caveat=f"the recovery limit was not tested for {access}")
+        elif limit_s < (resolution_s := max(map(outages.measure_resolution_s, own))):
+            if late := [each for each in run.recovery_times if each.access == access and each.seconds > limit_s]:
+                advice = f"Their resolution is {resolution_s:.1f} s, so choose a longer limit."
+                yield CoverageGap(f"{describe_longest(late)} The probes cannot confirm that.", advice)
 
 
 def _has_passed(probe: str, run: RecordedRun) -> bool:
@@ -521,6 +525,8 @@ def _describe_recovery(run: RecordedRun) -> str:
         sentence = "The cluster served at the end; the recovery of writes was not tested."
     elif resolutions_s := [outages.measure_resolution_s(each) for each in run.probe_series if each.spacing_s]:
         sentence += f" It met the recovery limit, at a resolution of {max(resolutions_s):.1f} s."
+    elif run.faults and run.servers is not None and run.servers.recovery.kind == "set":
+        sentence += " It had recovered before the limit first expired."
     return " ".join(filter(None, [sentence, describe_longest(run.recovery_times)]))
 
 

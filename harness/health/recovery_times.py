@@ -67,6 +67,8 @@ def measure_recoveries(series: Series, periods: Sequence[HealedPeriod]) -> Itera
         worst = outages.find_worst(samples, series.expected)
         if outages.score(worst, series.expected) >= outages.PROVEN:
             outage = worst
+        elif outages.score(outage, series.expected) < outages.SUSPECTED / 2:
+            outage = []  # a few errors are usual
         if outage:
             yield FaultRecovery(
                 period.fault, series.access, outage[-1].sent_s - period.start_s, outage[-1] != samples[-1]

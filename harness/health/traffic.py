@@ -17,7 +17,7 @@ from typing import NamedTuple
 from splitbrain.harness.health import outages
 from splitbrain.history.faults import fault_windows
 from splitbrain.history.final_responses import served_concurrently
-from splitbrain.history.functions import FUNCTIONS, Access, find_access, is_served
+from splitbrain.history.functions import READING_MICRO_OPS, UNDOS, WRITES, Access, find_access, is_served
 from splitbrain.history.op import FINAL_READS, NEMESIS, Op
 from splitbrain.history.reasons import Reason
 from splitbrain.history.servers import CLUSTER, Sample, Series
@@ -29,13 +29,6 @@ class Attempt(NamedTuple):
     sample: Sample
     invocation: Op
     completion: Op
-
-    @classmethod
-    def of(cls, invocation: Op, completion: Op, sent_s: float, completed_s: float) -> Attempt:
-        served = is_served(completion)
-        return cls(
-            Sample(sent_s, completed_s, served, "" if served else completion.error or ""), invocation, completion
-        )
 
     @property
     def node(self) -> str | None:
@@ -104,6 +97,8 @@ class Traffic:
             expected = outages.cap_rate(self.series.expected, self.select_baseline(node))
             samples = [attempt.sample for attempt in self.attempts if attempt.node == node]
             yield Series(access=self.access, f=self.f, node=node, expected=expected, samples=samples)
+        if self.f == "txn":
+            return  # conflicts make the rate of a hot key arbitrary
         baselines = group_by_key(self._skip_followers(self.baseline))
         for key, attempts in group_by_key(self._skip_followers(self.attempts)).items():
             expected = outages.cap_rate(self.series.expected, _list_samples(baselines[key]))
@@ -123,10 +118,10 @@ def collect_traffic(events: Sequence[Op]) -> list[Traffic]:
         elif op.type == "invoke":
             invocations[op.process] = op
         elif (invocation := invocations.pop(op.process, None)) and (access := find_access(invocation)):
-            if is_final and invocation.node and (access == "reads" or FUNCTIONS[invocation.f].undone_by):
+            if is_final and (op.f in UNDOS or (invocation.node and op.f not in WRITES)):
                 continue  # the final reads also visit followers that never serve
-            attempt = Attempt.of(invocation, op, (invocation.time or 0) / 1e9, (op.time or 0) / 1e9)
-            groups[access, invocation.f].append(attempt)
+            sample = Sample((invocation.time or 0) / 1e9, (op.time or 0) / 1e9, is_served(op), op.error or "")
+            groups[access, invocation.f].append(Attempt(sample, invocation, op))
 
     first_fault = min((fault.start_index for fault in fault_windows(fault_events)), default=None)
     traffic = []
@@ -151,11 +146,13 @@ def collect_traffic(events: Sequence[Op]) -> list[Traffic]:
 
 
 def group_by_key(attempts: Sequence[Attempt]) -> defaultdict[str, list[Attempt]]:
-    """Group the attempts that name one key."""
+    """Group attempts by their key. A transaction belongs to each key that it writes."""
     groups = defaultdict(list)
     for attempt in attempts:
-        if attempt.invocation.key is not None:
-            groups[str(attempt.invocation.key)].append(attempt)
+        op = attempt.invocation
+        keys = [step[1] for step in op.value if step[0] not in READING_MICRO_OPS] if op.f == "txn" else [op.key]
+        for key in dict.fromkeys(str(key) for key in keys if key is not None):
+            groups[key].append(attempt)
     return groups
 
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 from bisect import insort
-from collections import defaultdict, deque
+from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Sequence
 from itertools import count
 from typing import Final
@@ -21,16 +21,19 @@ from splitbrain.base.blocking_calls import call_detached
 from splitbrain.harness.health import outages
 from splitbrain.harness.health.traffic import Attempt, Traffic
 from splitbrain.harness.runs.controls import Controls
-from splitbrain.history.functions import FUNCTIONS, READING_MICRO_OPS, Access, is_served, list_micro_ops
+from splitbrain.history.functions import FULL, FUNCTIONS, READING_MICRO_OPS, Access, is_served
 from splitbrain.history.op import Op
 from splitbrain.history.reasons import Reason
 from splitbrain.history.recorder import redact_error
-from splitbrain.history.servers import CLUSTER, Series
+from splitbrain.history.servers import CLUSTER, Sample, Series
 
-NO_EVIDENCE: Final = (Reason.CLIENT, Reason.MALFORMED, Reason.THROTTLED, Reason.UNSUPPORTED)
+NO_EVIDENCE: Final = (Reason.CLIENT, Reason.MALFORMED, Reason.THROTTLED, Reason.UNSUPPORTED, *FULL)
 """A probe that fails for one of these reasons does not count."""
 FIRST_KEY: Final = 2_000_000_000
 """Keys look like those of the workload, in case a client parses them."""
+USES_MAX: Final = 20
+"""How often a key is written, so that no collection fills up and no account runs dry."""
+CONDITIONAL: Final = ("cas", "delete", "remove")
 IN_FLIGHT_MAX: Final = 8
 """How many probes of one series are sent within the timeout of an operation, if none gets a response."""
 
@@ -40,26 +43,27 @@ class Prober:
 
     Attributes:
         series: Every series that was begun.
-        succeeded: The functions of which a probe has succeeded, and not just been rejected because of the data.
+        has_undone: Whether the function that reverts a probe, such as `release`, has been served.
         ignored_error: The error of the latest probe that did not count.
     """
 
     def __init__(self, run: Controls) -> None:
         self.series: list[Series] = []
         self._values = count(1_000_000_000)
-        self.succeeded: set[str] = set()
+        self.has_undone = False
         self.ignored_error = ""
         self._run = run
         self._nodes = list(run.cluster.client_facing_nodes)  # the one that served last comes first
         self._key_numbers = count(FIRST_KEY)
         self._free_keys = deque([self._name_key()])
+        self._uses = Counter[str]()
         self._baselines: dict[tuple[Access, str], list[Attempt]] = defaultdict(list)
 
     def reset(self, first_value: int) -> None:
         """Continue with unused keys, and with values from this number on. A server may reject duplicates."""
         self._values = count(first_value)
         self._free_keys = deque([self._name_key()])
-        self.succeeded.clear()
+        self.has_undone = False
 
     def can_send(self, access: Access) -> bool:
         """Whether there is a way to probe the reads, or the writes."""
@@ -139,45 +143,56 @@ class Prober:
         key = self._free_keys.popleft()
         if not self._free_keys:
             self._free_keys.append(self._name_key())
-        completions = []
+        failures = []
         for node in self._resolve(target):
             op = Op(time=run.recorder.elapsed_ns(), f=example.f, key=example.key, value=example.value)
             if access == "writes":
-                op = self._renew(op, op.key if keeps_key else key)
+                op = self._renew(op if keeps_key else _move(op, key))
+                self._uses[key] += 1
             completion = await (self._call_back(access, op, node) if run.is_driven else self._send(op, node))
-            completions.append(replace(completion, node=node))
-            if completion.type == "ok":
-                self.succeeded.add(op.f)
-            if is_served(completion):
+            completion = replace(completion, node=node)
+            # On a key of our own, the data cannot explain the rejection of an unconditional write.
+            may_be_rejected = keeps_key or is_conditional(example)
+            if served := completion.type == "ok" or (may_be_rejected and is_served(completion)):
                 run.servers.note_served(node)
                 self._nodes.remove(node)
                 self._nodes.insert(0, node)
-                completions = completions[-1:]
                 break
-        self._free_keys.append(key)
-        if ignored := next((each for each in completions if each.reason in NO_EVIDENCE), None):
-            self.ignored_error = ignored.error or ""
+            failures.append(completion)
+        else:
+            completion = next((each for each in failures if each.reason in NO_EVIDENCE), failures[0])
+        if self._uses[key] < USES_MAX:
+            self._free_keys.append(key)
+        error = "" if served else redact_error(completion.error or "")
+        if not served and completion.reason in NO_EVIDENCE:
+            self.ignored_error = error
             return None
-        completion = replace(completions[0], error=redact_error(completions[0].error or ""))
-        return Attempt.of(op, completion, round(sent_s, 3), round(run.now_s(), 3))
+        return Attempt(Sample(round(sent_s, 3), round(run.now_s(), 3), served, error), op, completion)
 
-    def _renew(self, write: Op, key: object) -> Op:
-        """Give a write another key, and a new value. A transaction keeps only its first write."""
+    def _renew(self, write: Op) -> Op:
+        """Give a write new values."""
         if write.f == "txn":
-            steps = [step for step in list_micro_ops(write.value) if step[0] not in READING_MICRO_OPS]
-            return replace(write, value=[[step[0], key, next(self._values)] for step in steps[:1]])
+            steps = [[f, key, next(self._values) if isinstance(value, int) else value] for f, key, value in write.value]
+            return replace(write, value=steps)
         is_number = FUNCTIONS[write.f].stores_argument and isinstance(write.value, int)
-        return replace(write, key=key, value=next(self._values) if is_number else write.value)
+        return replace(write, value=next(self._values)) if is_number else write
 
     async def _send(self, op: Op, node: str) -> Op:
         clients = self._run.clients.unrecorded
         if op.f == "cas":  # with its old value it would mismatch, which even a read-only node can report
             read = await clients.send(node, Op(f="read", key=op.key))
+            if read.type == "ok" and read.value is None:
+                read = await clients.send(node, Op(f="write", key=op.key, value=next(self._values)))
             if read.type == "ok" and isinstance(read.value, int):
                 op = replace(op, value=[read.value, next(self._values)])
-        completion = await clients.send(node, op)
-        if completion.type == "ok" and (release := FUNCTIONS[op.f].undone_by):
-            await clients.send(node, Op(f=release, key=op.key, value=completion.value))
+        last = completion = await clients.send(node, op)
+        if undo := FUNCTIONS[op.f].undone_by:
+            if completion.type == "ok":
+                token = None if FUNCTIONS[undo].reads else completion.value
+                last = await clients.send(node, replace(op, f=undo, value=token))
+                self.has_undone |= is_served(last)
+            if last.type != "ok":
+                self._uses[op.key] = USES_MAX  # a lock may still be held
         return completion
 
     async def _call_back(self, access: Access, op: Op, node: str) -> Op:
@@ -187,3 +202,15 @@ class Prober:
         except TimeoutError:
             error = Reason.TIMEOUT
         return op.info(error) if error else op.ok()
+
+
+def is_conditional(write: Op) -> bool:
+    """Whether its effect depends on the stored data. Writing null is a deletion."""
+    return write.f in CONDITIONAL or (write.f == "write" and write.value is None)
+
+
+def _move(write: Op, key: str) -> Op:
+    """Return the smallest write of this kind to another key."""
+    if write.f == "txn":
+        return replace(write, value=[[f, key, 0] for f, _, _ in write.value if f not in READING_MICRO_OPS][:1])
+    return replace(write, key=key, value=write.value | {"amount": 1} if write.f == "transfer" else write.value)

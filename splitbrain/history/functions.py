@@ -13,6 +13,7 @@ from splitbrain.history.reasons import Reason
 
 Access = Literal["reads", "writes"]
 ACCESSES: Final[tuple[Access, ...]] = ("reads", "writes")
+FULL: Final = (Reason.TOO_LARGE, Reason.OVERFLOW)
 
 
 class Function(NamedTuple):
@@ -24,8 +25,8 @@ class Function(NamedTuple):
         writes: Whether it stores or changes data.
         is_read_only: Whether it changes no data, so that it can succeed without a leader.
         stores_argument: Whether its argument becomes data, so that a server may reject a duplicate.
-        rejection: The failure that the stored data can explain.
-        undone_by: The function that releases what it has taken, given its result.
+        rejections: The failures that the stored data can explain.
+        undone_by: The function that reverts it. Probes send that one only for this purpose.
     """
 
     access: Access | None = None
@@ -33,7 +34,7 @@ class Function(NamedTuple):
     writes: bool = False
     is_read_only: bool = False
     stores_argument: bool = False
-    rejection: Reason | None = None
+    rejections: tuple[Reason, ...] = ()
     undone_by: str = ""
 
 
@@ -41,25 +42,28 @@ FUNCTIONS: Final[Mapping[str, Function]] = {
     **dict.fromkeys(("read", "contains"), Function("reads", reads=True, is_read_only=True)),
     **dict.fromkeys(("read-at", "get", "events"), Function(reads=True, is_read_only=True)),
     **dict.fromkeys(("assign", "subscribe", "committed", "watch"), Function(is_read_only=True)),
-    **dict.fromkeys(("dequeue", "pop", "drain"), Function(reads=True, rejection=Reason.EMPTY)),
+    **dict.fromkeys(("pop", "drain"), Function(reads=True, rejections=(Reason.EMPTY,))),
     **dict.fromkeys(("delete", "remove"), Function("writes", writes=True)),
     **dict.fromkeys(
-        ("put", "append", "add", "enqueue", "push", "send"),
-        Function("writes", writes=True, stores_argument=True, rejection=Reason.TOO_LARGE),
+        ("put", "append", "add", "push", "send"),
+        Function("writes", writes=True, stores_argument=True, rejections=FULL),
     ),
-    "poll": Function(reads=True, is_read_only=True, rejection=Reason.EMPTY),
-    "write": Function("writes", writes=True, stores_argument=True, rejection=Reason.ABSENT),  # of null: a deletion
-    "cas": Function("writes", writes=True, rejection=Reason.MISMATCH),
-    "increment": Function("writes", writes=True, rejection=Reason.OVERFLOW),
-    "transfer": Function("writes", writes=True, rejection=Reason.INSUFFICIENT),
-    "txn": Function("writes", rejection=Reason.TOO_LARGE),
+    "enqueue": Function("writes", writes=True, stores_argument=True, rejections=FULL, undone_by="dequeue"),
+    "dequeue": Function("writes", reads=True, rejections=(Reason.EMPTY,)),
+    "poll": Function(reads=True, is_read_only=True, rejections=(Reason.EMPTY,)),
+    "write": Function("writes", writes=True, stores_argument=True, rejections=(Reason.ABSENT,)),  # of null: a deletion
+    "cas": Function("writes", writes=True, rejections=(Reason.MISMATCH,)),
+    "increment": Function("writes", writes=True, rejections=FULL),
+    "transfer": Function("writes", writes=True, rejections=(Reason.INSUFFICIENT,)),
+    "txn": Function("writes", rejections=FULL),
     "generate": Function("writes"),
-    "acquire": Function("writes", rejection=Reason.HELD, undone_by="release"),
-    "release": Function(rejection=Reason.NOT_HOLDER),
+    "acquire": Function("writes", rejections=(Reason.HELD,), undone_by="release"),
+    "release": Function("writes", rejections=(Reason.NOT_HOLDER,)),
 }
 READS: Final = frozenset(f for f, function in FUNCTIONS.items() if function.reads)
 WRITES: Final = frozenset(f for f, function in FUNCTIONS.items() if function.writes)
 READ_ONLY: Final = frozenset(f for f, function in FUNCTIONS.items() if function.is_read_only)
+UNDOS: Final = frozenset(function.undone_by for function in FUNCTIONS.values())
 CONSUMER_FUNCTIONS: Final = frozenset({"assign", "subscribe", "poll"})
 """Functions of a log's consumers. They can succeed without a server."""
 READING_MICRO_OPS: Final = ("r", "rr", "rp", "read", "poll", "rebalance")
@@ -110,5 +114,4 @@ def is_served(completion: Op) -> bool:
     """Whether a request succeeded, or was rejected because of the stored data."""
     if completion.type != "fail":
         return completion.type == "ok"
-    rejection = FUNCTIONS.get(completion.f, Function()).rejection
-    return rejection is not None and completion.reason is rejection
+    return completion.reason in FUNCTIONS.get(completion.f, Function()).rejections

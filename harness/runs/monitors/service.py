@@ -23,8 +23,8 @@ from splitbrain.harness.runs.background import run_in_background
 from splitbrain.harness.runs.controls import Controls
 from splitbrain.harness.runs.monitors.monitor import Monitor
 from splitbrain.harness.runs.probe_loop import InconclusiveProbeError, Probe
-from splitbrain.harness.runs.prober import Prober
-from splitbrain.history.functions import ACCESSES, Access, find_access
+from splitbrain.harness.runs.prober import Prober, is_conditional
+from splitbrain.history.functions import ACCESSES, FUNCTIONS, UNDOS, Access, find_access
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.history.servers import CLUSTER, Series, to_event
 
@@ -34,7 +34,6 @@ INTERVAL_S_MAX: Final = 0.25
 TRIAL_S: Final = 30.0
 """If the probes of a confirmation are still undecided after this time, the sign of their score counts."""
 KEYS_MAX: Final = 20
-CONDITIONAL: Final = ("cas", "delete", "remove")
 
 
 class ServiceMonitor(Monitor):
@@ -85,10 +84,10 @@ class ServiceMonitor(Monitor):
             self._healed_s = periods[-1].start_s if periods else None
         elif event.type == "invoke":
             self._invocations[event.process] = event
-        elif event.type == "ok" and (access := find_access(event)):
+        elif event.type == "ok" and event.f not in UNDOS and (access := find_access(event)):
             self._keys.add(str(event.key))
             invocation = self._invocations[event.process]
-            self._examples[access] = min(self._examples.get(access, invocation), invocation, key=_rank_example)
+            self._examples[access] = min(self._examples.get(access, invocation), invocation, key=is_conditional)
 
     def _is_before_faults(self) -> bool:
         return self._healed_s is None and not self._is_confirming
@@ -98,7 +97,7 @@ class ServiceMonitor(Monitor):
 
     async def _has_own_keys(self) -> bool:
         """Whether the probes' writes are known to stay invisible to the workload."""
-        if self.run.is_driven or self._examples["writes"].f == "txn":
+        if self.run.is_driven or self._examples["writes"].f in ("txn", "transfer"):
             return not self.run.test.workload.reads_ranges
         return len(self._keys) > 1 or await self.prober.sees_empty_key(self._examples.get("reads"))
 
@@ -154,10 +153,12 @@ class _Confirmation(Probe):
         self._pending: dict[str, list[_Trial]] = {}  # by node
 
     def begin(self) -> None:
-        traffic = [each for each in self._monitor.begin_confirmation() if each.access == self.name]
+        traffic = [
+            each for each in self._monitor.begin_confirmation() if each.access == self.name and each.f not in UNDOS
+        ]
         if not self._prober.can_send(self.name):
             return
-        trials = sorted(self._plan_trials(traffic), key=lambda trial: _rank_example(trial.example))
+        trials = sorted(self._plan_trials(traffic), key=lambda trial: is_conditional(trial.example))
         if self.name == "writes" and not self.run.is_driven:
             trials += self._plan_key_trials(traffic)
         for trial in trials:
@@ -166,7 +167,7 @@ class _Confirmation(Probe):
     def _plan_trials(self, all_traffic: Sequence[Traffic]) -> Iterator[_Trial]:
         for traffic in all_traffic:
             successes = [attempt.invocation for attempt in traffic.attempts if attempt.completion.type == "ok"]
-            example = min(reversed(successes), key=_rank_example, default=traffic.attempts[-1].invocation)
+            example = min(reversed(successes), key=is_conditional, default=traffic.attempts[-1].invocation)
             for target in self._prober.list_targets(traffic):
                 yield _Trial(traffic, example, self._prober.begin_series(traffic, target))
 
@@ -177,8 +178,8 @@ class _Confirmation(Probe):
             return []
         traffic = max(all_traffic, key=lambda each: sum(attempt.completion.type == "ok" for attempt in each.attempts))
         by_key = group_by_key(traffic.attempts)
-        served = Counter(str(attempt.invocation.key) for attempt in traffic.attempts if attempt.sample.is_served)
-        if max(served.values()) == 1:
+        served = group_by_key([attempt for attempt in traffic.attempts if attempt.sample.is_served])
+        if all(len(attempts) == 1 for attempts in served.values()):
             return []  # the service may not allow a second write
         never_writable = group_by_key(traffic.baseline).keys() - served.keys()
         failures = Counter[str]()
@@ -222,9 +223,8 @@ class _Confirmation(Probe):
 
         await self._prober.extend(series, trial.traffic, trial.example, self._monitor.interval_s, is_undecided)
         if score() < 0:
-            must_succeed = not series.key and series.f not in CONDITIONAL and trial.example.value is not None
-            if must_succeed and series.f not in self._prober.succeeded:
-                raise InconclusiveProbeError(f"every {series.f} probe was rejected, although its key was unused")
+            if (undo := FUNCTIONS[series.f].undone_by) and not (self._prober.has_undone or run.is_driven or series.key):
+                raise InconclusiveProbeError(f"no {undo} probe was served")
             return ""
         if len(series.samples) == first:
             raise InconclusiveProbeError(f'the probes got no usable response ("{self._prober.ignored_error}")')
@@ -233,11 +233,6 @@ class _Confirmation(Probe):
         if outages.score(outage, series.expected) < outages.PROVEN:
             raise InconclusiveProbeError(problem)
         return problem
-
-
-def _rank_example(invocation: Op) -> tuple[bool, bool]:
-    """Prefer a request whose effect does not depend on the stored data."""
-    return invocation.f in CONDITIONAL, invocation.value is None
 
 
 def _find_largest_number(value: object) -> int:

@@ -176,9 +176,9 @@ def keep_the_cluster_unhealthy(copy):
     copy.remove(lambda event: event["f"] == "probe" and event["value"]["probe"] == "reads")
 
 
-def fail_writes_after_the_faults(copy, limit_kind="estimate"):
+def fail_after_the_faults(copy, limit_kind="estimate"):
     copy.servers["recovery"].update(kind=limit_kind, seconds=1.0)
-    reject([each for each in copy.answers() if each["time"] > 7e9 and each["f"] != "read"])
+    reject([each for each in copy.answers() if each["time"] > 7e9])
 
 
 class Doubting:
@@ -248,8 +248,8 @@ DAMAGES = {
     "_need_the_whole_history": lambda copy: copy.servers.update(events=len(copy.events) + 1),
     "_need_final_reads": lambda copy: reject(copy.answers(final=True)),
     "_need_responsive_nodes": keep_the_cluster_unhealthy,
-    "_need_recovered_workload": fail_writes_after_the_faults,
-    "_need_no_late_outage": lambda copy: fail_writes_after_the_faults(copy, "set"),
+    "_need_recovered_workload": fail_after_the_faults,
+    "_need_no_late_outage": lambda copy: fail_after_the_faults(copy, "set"),
     "_need_tested_limit": let_the_limit_expire_without_a_write,
     "_need_equal_replicas": leave_a_replica_behind,
     "_need_watched_servers": lose_track_of_a_server,

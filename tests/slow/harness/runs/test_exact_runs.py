@@ -150,7 +150,9 @@ def unchanged_share(exact):
     whole = run_plan(exact)
     removed = exact.operations[len(exact.operations) // 2]
     fewer = run_plan(msgspec.structs.replace(exact, operations=[op for op in exact.operations if op is not removed]))
-    completions = [event for event in list_events(whole.history) if event.type != "invoke" and event.is_client()]
+    completions = [
+        event for event in list_events(whole.history) if event.type != "invoke" and event.process != "nemesis"
+    ]
     later = [event for event in completions if event.time > removed.at_s * 1e9]
     unchanged = set(map(repr, later)) & set(map(repr, list_events(fewer.history)))
     return len(unchanged) / len(later)

@@ -2,6 +2,7 @@
 
 import asyncio
 import random
+from collections import Counter
 from contextlib import asynccontextmanager
 
 import pytest
@@ -71,7 +72,7 @@ def test_a_healthy_service_is_valid_immediately(tmp_path, after_s):
         ({"functions": ["cas"]}, 0.5),
         ({"functions": ["cas"]}, 0),
         ({"functions": ["cas"], "nodes": ["n3"]}, 0),
-        ({"functions": WRITES, "error": "overflow: the queue is full"}, 4),
+        ({"functions": WRITES, "error": "the queue is full"}, 4),
         ({"functions": ["write"], "error": "mismatch: cluster id"}, 4),
         ({"functions": WRITES, "error": "insufficient replicas"}, 4),
         ({"functions": WRITES, "error": "conflict: lock held"}, 0),
@@ -526,6 +527,22 @@ def test_probes_release_their_locks(tmp_path):
     assert service.values.keys() <= {op.key for op in finished.history.events}
 
 
-def test_a_service_that_reports_every_lock_as_held_has_not_recovered(tmp_path):
-    finished = run_service(Service(failing(["acquire"], error="held")), tmp_path, workload=LOCKS)
-    assert "although its key was unused" in recovery_requirement(finished).gaps[0].detail
+@pytest.mark.parametrize(("f", "error", "outcome"), [("acquire", "held", "violation"), ("release", "down", "untested")])
+def test_an_unused_lock_must_be_granted_and_released_again(tmp_path, f, error, outcome):
+    assert run_service(Service(failing([f], error=error), DECLARED), tmp_path, workload=LOCKS).result.outcome == outcome
+
+
+def test_probes_do_not_fill_a_key(tmp_path):
+    writes = Counter()
+
+    def find_error(op, node, seconds):
+        writes[op.key] += op.f == "write" and op.process > FIRST_PROCESS
+        return writes[op.key] > 30 and "full"
+
+    run_service(Service(find_error, Lifecycle(recover_s=1)), tmp_path, after_s=20).assert_valid()
+
+
+def test_a_limit_below_the_resolution_is_not_met_by_a_slower_workload(tmp_path):
+    finished = run_service(Service(failing(until_s=0.4), Lifecycle(recover_s=0.1)), tmp_path, rate=100.0)
+    assert finished.result.outcome == "untested"
+    assert "choose a longer limit" in finished.result.reason
