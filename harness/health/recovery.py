@@ -438,6 +438,7 @@ def _need_tested_limit(run: RecordedRun) -> Iterator[CoverageGap]:
         coarse = [
             series for series in own if outages.measure_resolution_s(series) > max(limit_s, run.plan.time_limit_s)
         ]
+        late = [each for each in run.recovery_times if each.access == access and each.seconds > limit_s]
         detail = f"No probe shows whether {access} recovered within {limit_s:g} s."
         if any(
             outages.cap_rate(1, outages.select(each.samples, healed_s + limit_s)) < each.expected for each in coarse
@@ -445,10 +446,9 @@ def _need_tested_limit(run: RecordedRun) -> Iterator[CoverageGap]:
             yield CoverageGap(detail, "Many probes failed, but the baseline is too short to compare: raise --interval.")
         elif coarse or not any(healed_s <= time_s <= healed_s + limit_s + run.plan.op_timeout_s for time_s in sent_s):
             yield CoverageGap(detail, is_tolerated=True, caveat=f"the recovery limit was not tested for {access}")
-        elif limit_s < (resolution_s := max(map(outages.measure_resolution_s, own))):
-            if late := [each for each in run.recovery_times if each.access == access and each.seconds > limit_s]:
-                advice = f"Their resolution is {resolution_s:.1f} s, so choose a longer limit."
-                yield CoverageGap(f"{describe_longest(late)} The probes cannot confirm that.", advice)
+        elif late and limit_s < (resolution_s := max(map(outages.measure_resolution_s, own))):
+            advice = f"Their resolution is {resolution_s:.1f} s, so choose a longer limit."
+            yield CoverageGap(f"{describe_longest(late)} The probes cannot confirm that.", advice)
 
 
 def _has_passed(probe: str, run: RecordedRun) -> bool:
