@@ -47,14 +47,12 @@ from splitbrain.checkers.linearizability.tally import PerKeyChecker, choose_summ
 from splitbrain.checkers.models.decision import Decision
 from splitbrain.checkers.models.locks import LOCK
 from splitbrain.history import History
+from splitbrain.history.functions import FUNCTIONS
 from splitbrain.history.operations import FAIL
 from splitbrain.verdicts.verdict import Anomaly, Answer, Verdict
 
 EXCLUSION: Final = "mutual-exclusion"
 FENCING: Final = "fencing"
-
-_REJECTION_ERRORS: Final = {"acquire": "held", "release": "not-holder"}
-"""The failures that reveal the state of the lock."""
 
 
 @dataclass(frozen=True)
@@ -119,7 +117,7 @@ class _LockCalls:
         self.unknowable = ""
         for call in calls:
             if call.status == FAIL:
-                if call.error == _REJECTION_ERRORS[call.f]:
+                if call.error in FUNCTIONS[call.f].rejections:
                     self.rejections.append(call)
             elif call.f == "release":
                 self.releases.setdefault(to_token(call.argument), []).append(call)

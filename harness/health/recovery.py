@@ -59,10 +59,7 @@ from splitbrain.harness.health.recorded_run import (
 )
 from splitbrain.harness.health.recovery_times import HealedPeriod, describe_longest
 from splitbrain.history.exit_reasons import make_signature
-from splitbrain.history.final_responses import (
-    HARMLESS_READS,
-    find_unproven,
-)
+from splitbrain.history.final_responses import HARMLESS_READS, served_concurrently
 from splitbrain.history.functions import ACCESSES
 from splitbrain.history.op import FINAL_READS
 from splitbrain.history.operations import INFO, OK
@@ -340,24 +337,13 @@ def _need_responsive_nodes(run: RecordedRun) -> Iterator[CoverageGap]:
     late = list_late_readers(run)
     settled = {*late, *run.may_stay_down, *(result.node for result in run.probes if not result.has_passed)}
     silent = [node for node in _find_unreachable_nodes(run) if node not in settled]
-    readers = {node for traffic in run.traffic if traffic.access == "reads" for node in traffic.serving_nodes}
-    lapsed = [node for node in run.final_read_results.rejections if node in readers - settled]
-    unproven = []
-    if run.faults:
-        unproven = [node for node in find_unproven(run.history.events, run.final_read_results) if node not in settled]
-
+    absent = [node for node in run.final_read_results.rejections if node not in settled and _should_serve(node, run)]
     if silent:
-        yield CoverageGap(
-            f"{', '.join(silent)} responded to none of the final reads, not even with an error.", ADVICE_LOOK_OR_WAIT
-        )
-    elif lapsed and run.final_read_results.serving:
-        detail = f"{', '.join(lapsed)} served reads before the faults, but none of the final reads."
+        detail = f"{', '.join(silent)} responded to none of the final reads, not even with an error."
         yield CoverageGap(detail, ADVICE_LOOK_OR_WAIT)
-    elif unproven:
-        detail = f"{', '.join(unproven)} served none of the final reads, although several other nodes did."
-        yield CoverageGap(
-            detail, "Look at the servers' logs. If a node never serves, give it a client before the first fault."
-        )
+    elif absent and run.final_read_results.serving:
+        detail = f"{', '.join(absent)} served none of the final reads, although other nodes did."
+        yield CoverageGap(detail, f"{ADVICE_LOOK} If a node never serves, give it a client before the first fault.")
     elif late:
         yield CoverageGap(f"{', '.join(late)} served again only after the final reads.", is_tolerated=True)
     elif find_unready(run.history.fault_events):
@@ -365,6 +351,16 @@ def _need_responsive_nodes(run: RecordedRun) -> Iterator[CoverageGap]:
             yield CoverageGap("The cluster served again, but did not report itself healthy.", is_tolerated=True)
         else:
             yield CoverageGap("The cluster did not recover.", ADVICE_LOOK_OR_WAIT)
+
+
+def _should_serve(node: str, run: RecordedRun) -> bool:
+    """Whether followers serve reads, and this node did not reject them from the start, as a witness does."""
+    reads = [traffic for traffic in run.traffic if traffic.access == "reads"]
+    if any(node in traffic.serving_nodes for traffic in reads):
+        return True
+    has_rejected = any(each.node == node and not each.sample.is_served for one in reads for each in one.baseline)
+    final = [op for op in run.history.events[run.find_marker(FINAL_READS) :] if op.type == "ok" and op.node]
+    return bool(run.faults) and not has_rejected and served_concurrently(final)
 
 
 def _need_no_late_outage(run: RecordedRun) -> Iterator[CoverageGap]:

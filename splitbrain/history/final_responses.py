@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from itertools import groupby, takewhile
+from collections.abc import Sequence
+from itertools import groupby
 from typing import Final, NamedTuple
 
 from splitbrain.history.op import FINAL_READS, Op, encode_canonical
@@ -57,20 +57,6 @@ def find_final_responses(events: Sequence[Op]) -> FinalResponses:
     return FinalResponses(serving=serving, rejections={node: rejections[node] for node in rejecting_nodes})
 
 
-def find_unproven(events: Sequence[Op], answers: FinalResponses) -> list[str]:
-    """Find the nodes that rejected no read before the faults, but all final reads, which several others served.
-
-    So this is not a system in which only the leader serves reads. But a node that was never queried may be a witness.
-    """
-    if not answers.rejections:
-        return []
-    final = takewhile(lambda op: op.f != FINAL_READS, reversed(events))
-    if not served_concurrently([op for op in final if op.type == "ok" and op.node and op.f in HARMLESS_READS]):
-        return []
-    earlier = [op for op in _before_faults(events) if op.type in ("fail", "info") and op.f in HARMLESS_READS]
-    return [node for node in answers.rejections if all(op.node != node for op in earlier)]
-
-
 def served_concurrently(successes: Sequence[Op]) -> bool:
     """Whether several nodes served reads concurrently, and not as the leaders of different times or keys."""
     # Responses by n1, n1, n2, n1 are the turns n1, n2, n1, of which one is repeated.
@@ -82,13 +68,6 @@ def served_concurrently(successes: Sequence[Op]) -> bool:
     for op in successes:
         nodes_by_key.setdefault(encode_canonical(op.key), set()).add(op.node)
     return any(len(nodes) > 1 for nodes in nodes_by_key.values())
-
-
-def _before_faults(events: Sequence[Op]) -> Iterator[Op]:
-    for op in events:
-        if op.starts or op.f == FINAL_READS:
-            return
-        yield op
 
 
 def any_final_read_succeeded(events: Sequence[Op]) -> bool:
