@@ -177,7 +177,7 @@ def check_recovery(run: RecordedRun) -> Verdict | None:
 def _find_late_recoveries(run: RecordedRun, limit: Limit) -> Iterator[Anomaly]:
     """Find what did recover, but only after its declared limit."""
     for outage in _find_late_outages(run, run.probe_series, limit):
-        if outage.is_violation(limit):
+        if outage.is_violation(limit, run):
             anomaly = _report_overrun(NO_RECOVERY, outage.describe("probes"), limit, outage.series.node)
             anomaly = replace(anomaly, certificate={"fault": outage.period.fault})
             yield _with_example(anomaly, outage.series.access, outage.period, run)
@@ -204,11 +204,21 @@ class _Outage(NamedTuple):
     def length_s(self) -> float:
         return self.samples[-1].sent_s - self.samples[0].sent_s
 
-    def is_violation(self, limit: Limit) -> bool:
-        expected = self.series.expected
-        earlier = outages.select(self.series.samples, self.period.start_s + limit.seconds, self.samples[0].sent_s)
-        is_brief_relapse = outages.score(earlier, expected) <= outages.RECOVERED and self.length_s <= limit.seconds
-        return outages.score(self.samples, expected) >= outages.PROVEN and not is_brief_relapse
+    def is_violation(self, limit: Limit, run: RecordedRun) -> bool:
+        # Probes begin only when the limit expires. Before that, only the workload shows a recovery.
+        series = self.series
+        attempts = (
+            each
+            for traffic in run.traffic
+            if (traffic.access, traffic.f) == (series.access, series.f)
+            for each in traffic.attempts
+        )
+        samples = sorted([*series.samples, *(each.sample for each in attempts if series.node in (CLUSTER, each.node))])
+        earlier = outages.select(samples, self.period.start_s, self.samples[0].sent_s)
+        earlier = earlier[len(outages.find_worst_prefix(earlier, series.expected)) :]
+        has_recovered = not series.key and outages.score(earlier, series.expected) <= outages.RECOVERED
+        is_brief_relapse = has_recovered and self.length_s <= limit.seconds
+        return outages.score(self.samples, series.expected) >= outages.PROVEN and not is_brief_relapse
 
     def describe(self, noun: str) -> str:
         first_s, last_s = (self.samples[end].sent_s - self.period.start_s for end in (0, -1))

@@ -56,6 +56,7 @@ class Prober:
         self._nodes = list(run.cluster.client_facing_nodes)  # the one that served last comes first
         self._key_numbers = count(FIRST_KEY)
         self._free_keys = deque([self._name_key()])
+        self._has_written = False  # to a key of our own
         self._uses = Counter[str]()
         self._baselines: dict[tuple[Access, str], list[Attempt]] = defaultdict(list)
 
@@ -110,7 +111,12 @@ class Prober:
         """Send a probe every `interval_s` while `is_due()`. Probes overlap only if a response is overdue."""
 
         async def probe() -> None:
-            if attempt := await self._probe(series.access, example, series.node, keeps_key=bool(series.key)):
+            attempt = await self._probe(series.access, example, series.node, keeps_key=bool(series.key))
+            if series.access == "writes" and not (self._has_written or series.spacing_s or series.key):
+                # The service may accept only the workload's keys. Its final reads are over, so try one of those.
+                control = await self._probe(series.access, example, series.node, keeps_key=True)
+                attempt = control if control and control.completion.type == "ok" else attempt
+            if attempt:
                 insort(series.samples, attempt.sample)
 
         patience_s = self._choose_patience_s(traffic)
@@ -121,7 +127,8 @@ class Prober:
                 await asyncio.sleep(next_s - self._run.now_s())
 
     def _pool(self, traffic: Traffic) -> Traffic:
-        return dataclasses.replace(traffic, baseline=[*traffic.baseline, *self._baselines[traffic.access, traffic.f]])
+        attempts = [*traffic.baseline, *self._baselines[traffic.access, traffic.f]]
+        return dataclasses.replace(traffic, baseline=sorted(attempts, key=lambda attempt: attempt.sample.sent_s))
 
     def _choose_patience_s(self, traffic: Traffic) -> float:
         """Return how long a probe may hold up the next. Overlapping requests must not overload a slow service."""
@@ -154,6 +161,7 @@ class Prober:
             # On a key of our own, the data cannot explain the rejection of an unconditional write.
             may_be_rejected = keeps_key or is_conditional(example)
             if served := completion.type == "ok" or (may_be_rejected and is_served(completion)):
+                self._has_written |= access == "writes" and not keeps_key
                 run.servers.note_served(node)
                 self._nodes.remove(node)
                 self._nodes.insert(0, node)

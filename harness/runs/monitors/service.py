@@ -3,7 +3,7 @@
     baseline ── fault ── limit ── probes ── fault ── limit ── probes ── final reads ── confirm
 
 Until the final reads, probes run only if a recovery limit is declared: one read and one write per node. Afterwards,
-every run confirms that each function of its workload has recovered, and writes once to the keys that may be stuck.
+every run confirms that each function of its workload has recovered, and retries the keys that may be stuck.
 """
 
 from __future__ import annotations
@@ -13,12 +13,13 @@ import math
 from collections import Counter
 from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from itertools import takewhile
 from typing import Final, NamedTuple
 
 from splitbrain.harness.health import outages
-from splitbrain.harness.health.recovery_times import list_healed_periods
-from splitbrain.harness.health.traffic import Traffic, collect_traffic, group_by_key
+from splitbrain.harness.health.recovery_times import HealedPeriod, list_healed_periods
+from splitbrain.harness.health.traffic import Attempt, Traffic, collect_traffic, group_by_key
 from splitbrain.harness.runs.background import run_in_background
 from splitbrain.harness.runs.controls import Controls
 from splitbrain.harness.runs.monitors.monitor import Monitor
@@ -138,6 +139,7 @@ class _Trial(NamedTuple):
     traffic: Traffic
     example: Op
     series: Series
+    is_guess: bool = False  # then it is not recorded, and can only make the run untested
 
 
 class _Confirmation(Probe):
@@ -158,37 +160,52 @@ class _Confirmation(Probe):
         ]
         if not self._prober.can_send(self.name):
             return
+        self._periods = list_healed_periods([op for op in self.run.recorder.events if op.process == NEMESIS])
         trials = sorted(self._plan_trials(traffic), key=lambda trial: is_conditional(trial.example))
-        if self.name == "writes" and not self.run.is_driven:
-            trials += self._plan_key_trials(traffic)
+        if traffic and self._periods and not self.run.is_driven:
+            commonest = max(traffic, key=lambda each: len(_list_successes(each.attempts)))
+            for node in dict.fromkeys([CLUSTER, *self._prober.list_targets(commonest)]):
+                trials += self._plan_key_trials(commonest, node)
         for trial in trials:
             self._pending.setdefault(trial.series.node, []).append(trial)
 
     def _plan_trials(self, all_traffic: Sequence[Traffic]) -> Iterator[_Trial]:
         for traffic in all_traffic:
-            successes = [attempt.invocation for attempt in traffic.attempts if attempt.completion.type == "ok"]
-            example = min(reversed(successes), key=is_conditional, default=traffic.attempts[-1].invocation)
-            for target in self._prober.list_targets(traffic):
+            candidates = reversed(_list_successes(traffic.attempts) or traffic.attempts)
+            example = min((attempt.invocation for attempt in candidates), key=is_conditional)
+            targets = self._prober.list_targets(traffic)
+            for target in targets:
                 yield _Trial(traffic, example, self._prober.begin_series(traffic, target))
+            # A short baseline may miss a node. Where others serve concurrently, it probably has to as well.
+            if any(self._were_concurrent(traffic, period) for period in self._periods):
+                rejecting = {attempt.node for attempt in traffic.baseline if not attempt.sample.is_served}
+                for node in sorted(set(self.run.cluster.client_facing_nodes).difference(targets, rejecting)):
+                    series = Series(access=self.name, f=traffic.f, node=node, expected=0.5, samples=[])
+                    yield _Trial(traffic, example, series, is_guess=True)
 
-    def _plan_key_trials(self, all_traffic: Sequence[Traffic]) -> list[_Trial]:
-        """Choose keys that should accept a write, but have not since the last fault. Those that failed come first."""
-        periods = list_healed_periods([op for op in self.run.recorder.events if op.process == NEMESIS])
-        if not periods or not all_traffic:
-            return []
-        traffic = max(all_traffic, key=lambda each: sum(attempt.completion.type == "ok" for attempt in each.attempts))
-        by_key = group_by_key(traffic.attempts)
+    @staticmethod
+    def _were_concurrent(traffic: Traffic, period: HealedPeriod) -> bool:
+        attempts = [each for each in traffic.attempts if period.start_s <= each.sample.sent_s < period.end_s]
+        return bool(replace(traffic, baseline=attempts).serving_nodes)
+
+    def _plan_key_trials(self, traffic: Traffic, node: str) -> list[_Trial]:
+        """Choose the keys that failed after the last fault and, for writes to the CLUSTER, those unused since."""
         served = group_by_key([attempt for attempt in traffic.attempts if attempt.sample.is_served])
         if all(len(attempts) == 1 for attempts in served.values()):
             return []  # the service may not allow a second write
-        never_writable = group_by_key(traffic.baseline).keys() - served.keys()
+        is_cluster_write = node == CLUSTER and traffic.access == "writes"
+        if not is_cluster_write and not all(sample.is_served for sample in traffic.select_baseline(node)):
+            return []  # it may hold only some of the keys
+        by_key = group_by_key([attempt for attempt in traffic.attempts if node in (CLUSTER, attempt.node)])
+        never_served = (group_by_key(traffic.baseline) if is_cluster_write else by_key).keys() - served.keys()
         failures = Counter[str]()
         for key, attempts in reversed(by_key.items()):
             last = attempts[-1].sample
-            if key not in never_writable and not (last.is_served and last.sent_s >= periods[-1].start_s):
+            is_recent = last.sent_s >= self._periods[-1].start_s
+            if key not in never_served and (not last.is_served if is_recent else is_cluster_write):
                 failures[key] = sum(1 for _ in takewhile(lambda each: not each.sample.is_served, reversed(attempts)))
         return [
-            _Trial(traffic, by_key[key][-1].invocation, self._prober.begin_series(traffic, CLUSTER, key=key))
+            _Trial(traffic, by_key[key][-1].invocation, self._prober.begin_series(traffic, node, key=key))
             for key, _ in failures.most_common(KEYS_MAX)
         ]
 
@@ -230,9 +247,13 @@ class _Confirmation(Probe):
             raise InconclusiveProbeError(f'the probes got no usable response ("{self._prober.ignored_error}")')
         outage = outages.find_worst_suffix(series.samples, series.expected) or series.samples[first:]
         problem = outages.describe_failures(series, outage, "probes")
-        if outages.score(outage, series.expected) < outages.PROVEN:
+        if trial.is_guess or outages.score(outage, series.expected) < outages.PROVEN:
             raise InconclusiveProbeError(problem)
         return problem
+
+
+def _list_successes(attempts: Sequence[Attempt]) -> list[Attempt]:
+    return [attempt for attempt in attempts if attempt.completion.type == "ok"]
 
 
 def _find_largest_number(value: object) -> int:

@@ -546,3 +546,20 @@ def test_a_limit_below_the_resolution_is_not_met_by_a_slower_workload(tmp_path):
     finished = run_service(Service(failing(until_s=0.4), Lifecycle(recover_s=0.1)), tmp_path, rate=100.0)
     assert finished.result.outcome == "untested"
     assert "choose a longer limit" in finished.result.reason
+
+
+@pytest.mark.parametrize(
+    ("error", "concurrency", "outcome"),
+    [
+        pytest.param(lambda op, node, s: (node, op.key) == ("n3", "k1") and s > 0 and "no", 3, "violation", id="key"),
+        pytest.param(failing(WRITES, ["n3"]), 2, "untested", id="a node without a client"),
+        pytest.param(lambda op, node, s: len(op.key) > 5 and "bad key", 3, "valid", id="only the workload's keys"),
+    ],
+)
+def test_the_confirmation_without_baseline_probes(tmp_path, error, concurrency, outcome):
+    assert run_service(Service(error, DECLARED), tmp_path, concurrency=concurrency).result.outcome == outcome
+
+
+def test_a_brief_relapse_when_the_limit_expires_is_no_violation(tmp_path):
+    service = Service(failing(from_s=7.5, until_s=10.5), Lifecycle(recover_s=8))
+    assert run_service(service, tmp_path, after_s=14).result.outcome == "untested"
