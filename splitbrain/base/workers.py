@@ -136,7 +136,7 @@ def serve(connection: Connection, _argument: str) -> None:
         try:
             with gc_paused():
                 function = pickle.loads(task)  # noqa: S301 - from our parent
-            connection.send(("result", function(connection)))
+            connection.send_bytes(cloudpickle.dumps(("result", function(connection))))
             del function  # it may hold a whole history
         except Exception as error:
             connection.send(("error", error))

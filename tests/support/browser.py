@@ -173,7 +173,7 @@ def two_anomalies(history: History, invocations: list[int]) -> list[Anomaly]:
     )
     invocations_of_k3 = [op.index for op in history.events if op.type == "invoke" and op.key == "k3"]
     delayed = invocations_of_k3[40:43]
-    slow_recovery = Anomaly(
+    outage = Anomaly(
         name="long-outage",
         guarantee="availability",
         sentence="It took 3 s until k3 was served again.",
@@ -181,7 +181,7 @@ def two_anomalies(history: History, invocations: list[int]) -> list[Anomaly]:
         ops=tuple(delayed),
         decisive_op=delayed[-1],
     )
-    return [stale_read, slow_recovery]
+    return [stale_read, outage]
 
 
 Violation = tuple[Path, History, list[Anomaly]]

@@ -179,7 +179,7 @@ def test_a_hunt_leaves_the_settings_of_running_servers_alone():
         ({"custom_faults": {"mark": MARK}}, "cannot run in the simulation"),
         ({**RUNNING, "custom_faults": {"kill": MARK}}, "already"),
         ({**RUNNING, "custom_faults": {"mark": {"inject": "true"}}}, "needs the command 'heal'"),
-        (with_mark(proof="true"), "Did you mean 'prove'"),
+        (with_mark(verfy="true"), "Did you mean 'verify'"),
         (with_mark(effect="kill"), "Did you mean 'kills'"),
         (with_mark(inject="touch {nod}"), "Did you mean {node}"),
         ({**RUNNING, "nemesis": ["mark"]}, "no fault 'mark' in this plan"),

@@ -19,6 +19,7 @@ from splitbrain.harness.runs.unrecorded import FIRST_PROCESS
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.interfaces.lifecycle import Lifecycle
 from splitbrain.plan import Thresholds
+from splitbrain.reports.counterexample import CounterexampleSources, build_counterexample
 from splitbrain.verdicts.result import CoverageGap
 from splitbrain.workloads.lock import WORKLOAD as LOCKS
 from splitbrain.workloads.register import WORKLOAD
@@ -563,3 +564,13 @@ def test_the_confirmation_without_baseline_probes(tmp_path, error, concurrency, 
 def test_a_brief_relapse_when_the_limit_expires_is_no_violation(tmp_path):
     service = Service(failing(from_s=7.5, until_s=10.5), Lifecycle(recover_s=8))
     assert run_service(service, tmp_path, after_s=14).result.outcome == "untested"
+
+
+@pytest.mark.parametrize("until_s", [8, NEVER])
+def test_the_counterexample_shows_a_failure_of_the_outage(tmp_path, until_s):
+    service = Service(failing(WRITES, ["n2"], until_s=until_s), Lifecycle(recover_s=2))
+    finished = run_service(service, tmp_path, after_s=10)
+    counterexample = build_counterexample(finished.result, CounterexampleSources(history=finished.history))
+    [step] = [step for step in counterexample.moments if step.decisive]
+    assert "n2" in step.text
+    assert "standby" in step.text

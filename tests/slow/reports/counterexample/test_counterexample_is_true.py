@@ -78,14 +78,13 @@ def test_a_counterexample_says_only_what_the_files_show(name: str, tmp_path: Pat
 @pytest.mark.parametrize(
     ("bug", "seed", "steps"),
     [
-        ("stale-hints", 10, ("the leader, from", "partition heals", "probes")),
         ("longest-log-wins", 1, ("n1 is elected; its log lacks 202",)),
     ],
 )
 def test_a_counterexample_reaches_to_the_operation_that_shows_the_bug(
     bug: str, seed: int, steps: tuple[str, ...], tmp_path: Path
 ) -> None:
-    """After a slow recovery, that is the first failure. After a write without a response, it is a read of its value."""
+    """After a write without a response, that is a read of its value."""
     plan = build_plan(BUGS[bug].setting, bug, seed)
     assert check_counterexample(plan, tmp_path / "run") == ("violation", [])
     counterexample = (tmp_path / "run" / "counterexample.json").read_text(encoding="utf-8")
