@@ -179,7 +179,6 @@ def _find_late_recoveries(run: RecordedRun, limit: Limit) -> Iterator[Anomaly]:
     for outage in _find_late_outages(run, run.probe_series, limit):
         if outage.is_violation(limit, run):
             anomaly = _report_overrun(NO_RECOVERY, outage.describe("probes"), limit, outage.series.node)
-            anomaly = replace(anomaly, certificate={"fault": outage.period.fault})
             yield _with_example(anomaly, outage.series.access, outage.period, run)
     for result in run.probes:
         if result.probe in ACCESSES or _find_exemption(result.probe, result.node, run):
@@ -263,7 +262,11 @@ def _with_example(anomaly: Anomaly, access: str, period: HealedPeriod | None, ru
         else:
             outage = outages.find_worst(outages.select(samples, period.start_s, period.end_s), traffic.series.expected)
         firsts += [each.invocation.index for each in attempts if each.sample in outage[:1]]
-    return replace(anomaly, ops=(min(firsts),), decisive_op=min(firsts)) if firsts else anomaly
+    if not firsts:
+        return anomaly
+    # Reports show this fault. In an application, they look for the disturbed exchanges instead.
+    faults = [fault.id for fault in run.faults if fault.start_index < min(firsts) and not run.plan.has_roles]
+    return replace(anomaly, ops=(min(firsts),), decisive_op=min(firsts), certificate={"fault": "".join(faults[-1:])})
 
 
 def _report_absence(result: ProbeResult, run: RecordedRun) -> Anomaly:

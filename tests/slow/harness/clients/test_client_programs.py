@@ -260,7 +260,7 @@ def test_a_program_that_ignores_short_timeouts_is_not_restarted_forever(command:
                 errors.append((await client.invoke(Op(process=process, f="write", value="hang"))).error or "")
                 await client.close()
             assert len(programs._all) == 4  # three for the worker, and one for the audit of the node
-            assert errors[-1].startswith("starting")
+            assert errors[-1].endswith("`open` yet")
             await asyncio.gather(*(program.kill() for program in programs._all))
         finally:
             await programs.close()

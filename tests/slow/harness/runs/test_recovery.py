@@ -572,5 +572,5 @@ def test_the_counterexample_shows_a_failure_of_the_outage(tmp_path, until_s):
     finished = run_service(service, tmp_path, after_s=10)
     counterexample = build_counterexample(finished.result, CounterexampleSources(history=finished.history))
     [step] = [step for step in counterexample.moments if step.decisive]
-    assert "n2" in step.text
+    assert counterexample.moments[0].fault == "kill-1"
     assert "standby" in step.text
