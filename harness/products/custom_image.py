@@ -23,6 +23,8 @@ def split_words(flag: str, text: str) -> list[str]:
     Raises:
         PlanError: A quote is not closed, or a variable is not set.
     """
+    if re.search(r"""=["']?\$\{\w+:?-""", text):
+        raise PlanError(f"{flag} has no shell, so a variable cannot have a default.")
     try:
         return [VARIABLE.sub(lambda match: os.environ[match[1] or match[2]], word) for word in shlex.split(text)]
     except ValueError as error:

@@ -173,7 +173,7 @@ class Series(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     node: str = CLUSTER
     key: str = ""
     expected: Annotated[float, msgspec.Meta(ge=0.001, le=0.999)]
-    spacing_s: Seconds = 0.0
+    spacing_s: Annotated[float, msgspec.Meta(ge=0)] = 0.0
     samples: list[Sample]
 
 

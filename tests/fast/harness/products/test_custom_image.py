@@ -42,6 +42,7 @@ def test_an_image_implies_docker_and_runs_the_built_in_store_only_if_that_is_nam
         ("--server-args '{unless-first:\"}'", "no closing quotation"),
         ("--server-env 'PEERS={each}'", "NAME=VALUE"),
         ("--server-env 'A=$UNSET'", "UNSET is not set"),
+        ("--server-env 'PASSWORD=${A:-b}'", "cannot have a default"),
         ("db/Dockerfile", "docker build -t my-server db"),
     ],
 )
