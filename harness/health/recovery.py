@@ -24,7 +24,7 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import dropwhile
+from itertools import dropwhile, groupby
 from typing import Final, Literal, NamedTuple
 
 import numpy as np
@@ -201,7 +201,15 @@ class _Outage(NamedTuple):
 
     @property
     def length_s(self) -> float:
-        return self.samples[-1].sent_s - self.samples[0].sent_s
+        """The length of its longest part without a recovery."""
+        parts: list[list[Sample]] = [[]]
+        for _, group in groupby(self.samples, key=lambda sample: sample.is_served):
+            alike = list(group)
+            if outages.score(alike, self.series.expected) <= outages.RECOVERED:
+                parts.append([])
+            else:
+                parts[-1] += alike
+        return max(part[-1].sent_s - part[0].sent_s for part in parts)
 
     def is_violation(self, limit: Limit, run: RecordedRun) -> bool:
         # Probes begin only when the limit expires. Before that, only the workload shows a recovery.
@@ -406,9 +414,10 @@ def _check_end(series: Series, run: RecordedRun) -> CoverageGap | None:
     if run.servers is None or marker is None or all(each.is_served for each in series.samples):
         return None
     probes = [result for result in run.probes if result.probe == series.access]
-    by_period = [outages.select(series.samples, period.start_s, period.end_s) for period in run.healed_periods]
+    periods = run.healed_periods[-1:] if series.key or series.node else run.healed_periods
+    by_period = [outages.select(series.samples, period.start_s, period.end_s) for period in periods]
     outage = outages.find_worst_suffix([each for samples in by_period for each in samples], series.expected)
-    if not outage or (not by_period[-1] and (series.key or series.node)):
+    if not outage or (series.key and outage[-1].is_served):
         return None
     parts = [outages.select(samples, outage[0].sent_s) for samples in by_period]
     length_s = sum(part[-1].sent_s - part[0].sent_s for part in parts if part)

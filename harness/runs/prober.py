@@ -109,10 +109,12 @@ class Prober:
         self, series: Series, traffic: Traffic, example: Op, interval_s: float, is_due: Callable[[], bool]
     ) -> None:
         """Send a probe every `interval_s` while `is_due()`. Probes overlap only if a response is overdue."""
+        is_workload_served = all(sample.is_served for sample in traffic.series.samples[-USES_MAX:])
+        may_reuse_key = series.access == "writes" and is_workload_served and not (series.spacing_s or series.key)
 
         async def probe() -> None:
             attempt = await self._probe(series.access, example, series.node, keeps_key=bool(series.key))
-            if series.access == "writes" and not (self._has_written or series.spacing_s or series.key):
+            if may_reuse_key and not self._has_written:
                 # The service may accept only the workload's keys. Its final reads are over, so try one of those.
                 control = await self._probe(series.access, example, series.node, keeps_key=True)
                 attempt = control if control and control.completion.type == "ok" else attempt

@@ -24,7 +24,7 @@ from splitbrain.harness.runs.background import run_in_background
 from splitbrain.harness.runs.controls import Controls
 from splitbrain.harness.runs.monitors.monitor import Monitor
 from splitbrain.harness.runs.probe_loop import InconclusiveProbeError, Probe
-from splitbrain.harness.runs.prober import Prober, is_conditional
+from splitbrain.harness.runs.prober import CONDITIONAL, Prober, is_conditional
 from splitbrain.history.functions import ACCESSES, FUNCTIONS, UNDOS, Access, find_access
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.history.servers import CLUSTER, Series, to_event
@@ -162,23 +162,26 @@ class _Confirmation(Probe):
             return
         self._periods = list_healed_periods([op for op in self.run.recorder.events if op.process == NEMESIS])
         trials = sorted(self._plan_trials(traffic), key=lambda trial: is_conditional(trial.example))
-        if traffic and self._periods and not self.run.is_driven:
-            commonest = max(traffic, key=lambda each: len(_list_successes(each.attempts)))
-            for node in dict.fromkeys([CLUSTER, *self._prober.list_targets(commonest)]):
-                trials += self._plan_key_trials(commonest, node)
+        for each in traffic if self._periods and not self.run.is_driven else ():
+            for node in dict.fromkeys([CLUSTER, *self._prober.list_targets(each)]):
+                trials += self._plan_key_trials(each, node)
         for trial in trials:
             self._pending.setdefault(trial.series.node, []).append(trial)
 
     def _plan_trials(self, all_traffic: Sequence[Traffic]) -> Iterator[_Trial]:
+        baseline = [attempt for traffic in all_traffic for attempt in traffic.baseline if attempt.node]
+        serving = {attempt.node for attempt in baseline if attempt.sample.is_served}
+        rejecting = {attempt.node for attempt in baseline if not attempt.sample.is_served}
         for traffic in all_traffic:
             candidates = reversed(_list_successes(traffic.attempts) or traffic.attempts)
             example = min((attempt.invocation for attempt in candidates), key=is_conditional)
             targets = self._prober.list_targets(traffic)
             for target in targets:
                 yield _Trial(traffic, example, self._prober.begin_series(traffic, target))
-            # A short baseline may miss a node. Where others serve concurrently, it probably has to as well.
-            if any(self._were_concurrent(traffic, period) for period in self._periods):
-                rejecting = {attempt.node for attempt in traffic.baseline if not attempt.sample.is_served}
+            # A short baseline may miss a node. If several others served, it probably has to as well.
+            if (len(serving) > 1 and not rejecting) or any(
+                self._were_concurrent(traffic, each) for each in self._periods
+            ):
                 for node in sorted(set(self.run.cluster.client_facing_nodes).difference(targets, rejecting)):
                     series = Series(access=self.name, f=traffic.f, node=node, expected=0.5, samples=[])
                     yield _Trial(traffic, example, series, is_guess=True)
@@ -198,11 +201,12 @@ class _Confirmation(Probe):
             return []  # it may hold only some of the keys
         by_key = group_by_key([attempt for attempt in traffic.attempts if node in (CLUSTER, attempt.node)])
         never_served = (group_by_key(traffic.baseline) if is_cluster_write else by_key).keys() - served.keys()
+        checks_unused = is_cluster_write and traffic.f not in CONDITIONAL
         failures = Counter[str]()
         for key, attempts in reversed(by_key.items()):
             last = attempts[-1].sample
             is_recent = last.sent_s >= self._periods[-1].start_s
-            if key not in never_served and (not last.is_served if is_recent else is_cluster_write):
+            if key not in never_served and (not last.is_served if is_recent else checks_unused):
                 failures[key] = sum(1 for _ in takewhile(lambda each: not each.sample.is_served, reversed(attempts)))
         return [
             _Trial(traffic, by_key[key][-1].invocation, self._prober.begin_series(traffic, node, key=key))

@@ -553,6 +553,9 @@ def test_a_limit_below_the_resolution_is_not_met_by_a_slower_workload(tmp_path):
     ("error", "concurrency", "outcome"),
     [
         pytest.param(lambda op, node, s: (node, op.key) == ("n3", "k1") and s > 0 and "no", 3, "violation", id="key"),
+        pytest.param(
+            lambda op, node, s: op.f == "cas" and len(op.key) < 5 and s > 0 and "no", 3, "violation", id="cas"
+        ),
         pytest.param(failing(WRITES, ["n3"]), 2, "untested", id="a node without a client"),
         pytest.param(lambda op, node, s: len(op.key) > 5 and "bad key", 3, "valid", id="only the workload's keys"),
     ],
@@ -574,3 +577,8 @@ def test_the_counterexample_shows_a_failure_of_the_outage(tmp_path, until_s):
     [step] = [step for step in counterexample.moments if step.decisive]
     assert counterexample.moments[0].fault == "kill-1"
     assert "standby" in step.text
+
+
+def test_two_brief_relapses_are_not_one_long_outage(tmp_path):
+    service = Service(lambda op, node, s: (6 < s < 8 or 10 < s < 12) and "down", Lifecycle(recover_s=5))
+    assert run_service(service, tmp_path, after_s=15).result.outcome == "untested"
