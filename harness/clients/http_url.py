@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import secrets
 from collections.abc import Mapping
 from contextlib import suppress
@@ -11,7 +12,7 @@ from typing import Any, Final
 
 import msgspec
 
-from splitbrain.base import output, redaction, registry
+from splitbrain.base import redaction, registry
 from splitbrain.base.errors import PlanError, SplitbrainError
 from splitbrain.harness.clients.fresh_keys import record_key_prefix
 from splitbrain.harness.clients.http_client import HttpClient
@@ -106,7 +107,7 @@ class HttpByUrl(UrlClients):
         await Trial(self._service, cluster, self._trial_prefix, deadline_s).try_requests(tries_cas=self._has_cas)
         self.derived_conditions = {name: format_condition(each) for name, each in self._service.conditions.items()}
         for name, condition in self.derived_conditions.items():
-            output.warn(f"Derived for http_ok: {name}: {condition}")
+            logging.getLogger("Derived for http_ok").warning("%s", f"{name}: {condition}")
         if self.only_leader_answers:
             self._leader = await self._deployment.leader(cluster)
             if self._leader not in cluster.client_facing_nodes:

@@ -38,6 +38,7 @@ from splitbrain.reports.text import (
     LABEL_LIMIT,
     NAME_LIMIT,
     NOTE_LIMIT,
+    PARAGRAPH_LIMIT,
     TEXT_LIMIT,
     TITLE_LIMIT,
     WORD_LIMIT,
@@ -196,7 +197,7 @@ class LivePanel:
         Without a panel it is left to the log, unless it precedes the workload: it then concerns what is tested.
         """
         if self._live is not None or self._phase in ("provision", "set up"):
-            self._print(sanitize(text, NOTE_LIMIT), "yellow")
+            self._print(sanitize(text, PARAGRAPH_LIMIT), "yellow")
 
     def say(self, text: str) -> None:
         """Print a line in response to a key, above the panel if there is one."""
