@@ -149,12 +149,12 @@ def test_no_generated_format_gets_a_wrong_verdict(run, seeds):
     assert counts["valid", "valid"] + counts["violation", "violation"] >= 0.9 * len(seeds)
 
 
-def test_a_leader_in_a_derived_condition_is_untested_until_the_advice_is_followed(run, capsys):
+def test_a_leader_in_a_derived_condition_is_untested_until_the_advice_is_followed(run, caplog):
     traits = {"names_leader": True, "is_lossy": False, "rejected_share": 0.2}
     api = Api(1, **traits)
     result = run(api)
     assert result.outcome == "untested"
-    assert "Derived for http_ok: read: status" in capsys.readouterr().err
+    assert "read: status" in caplog.text
     gaps = [gap for gap in result.gaps if gap.rule == "fitting_conditions"]
     assert all(api.paths["leader"][-1] in gap.detail.partition("→")[0] for gap in gaps)
     lines = [gap.advice.partition(": ")[2].replace(' == `"n3"`', "") for gap in gaps]
