@@ -21,6 +21,8 @@ from collections.abc import Sequence
 from itertools import accumulate, takewhile
 from typing import Final
 
+from splitbrain.history.functions import FULL
+from splitbrain.history.reasons import Reason, find_reason
 from splitbrain.history.servers import Sample, Series
 
 PROVEN: Final = math.log(1e6)
@@ -28,6 +30,7 @@ SUSPECTED: Final = math.log(1e3)
 """This score is too high for a pass, and too low for a violation."""
 RECOVERED: Final = -math.log(100)
 """This score shows a recovery. It takes seven successes in a row."""
+NO_EVIDENCE: Final = (Reason.CLIENT, Reason.MALFORMED, Reason.THROTTLED, Reason.UNSUPPORTED, *FULL)
 EXPECTED_MIN: Final = 0.01
 EXPECTED_MAX: Final = 0.9
 
@@ -51,6 +54,12 @@ def cap_rate(expected: float, baseline: Sequence[Sample]) -> float:
 def score(samples: Sequence[Sample], expected: float) -> float:
     """Return the score of these requests."""
     return _score_prefixes(samples, expected)[-1]
+
+
+def is_proven(samples: Sequence[Sample], expected: float) -> bool:
+    """Whether these requests are an outage, even if the server was able to serve all those with `NO_EVIDENCE`."""
+    lenient = [each._replace(is_served=True) if find_reason(each.error) in NO_EVIDENCE else each for each in samples]
+    return score(lenient, expected) >= PROVEN
 
 
 def find_worst(samples: Sequence[Sample], expected: float) -> Sequence[Sample]:

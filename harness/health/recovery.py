@@ -225,7 +225,7 @@ class _Outage(NamedTuple):
         earlier = earlier[len(outages.find_worst_prefix(earlier, series.expected)) :]
         has_recovered = not series.key and outages.score(earlier, series.expected) <= outages.RECOVERED
         is_brief_relapse = has_recovered and self.length_s <= limit.seconds
-        return outages.score(self.samples, series.expected) >= outages.PROVEN and not is_brief_relapse
+        return outages.is_proven(self.samples, series.expected) and not is_brief_relapse
 
     def describe(self, noun: str) -> str:
         first_s, last_s = (self.samples[end].sent_s - self.period.start_s for end in (0, -1))

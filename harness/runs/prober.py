@@ -21,14 +21,12 @@ from splitbrain.base.blocking_calls import call_detached
 from splitbrain.harness.health import outages
 from splitbrain.harness.health.traffic import Attempt, Traffic
 from splitbrain.harness.runs.controls import Controls
-from splitbrain.history.functions import FULL, FUNCTIONS, READING_MICRO_OPS, Access, is_served
+from splitbrain.history.functions import FUNCTIONS, READING_MICRO_OPS, Access, is_served
 from splitbrain.history.op import Op
 from splitbrain.history.reasons import Reason
 from splitbrain.history.recorder import redact_error
 from splitbrain.history.servers import CLUSTER, Sample, Series
 
-NO_EVIDENCE: Final = (Reason.CLIENT, Reason.MALFORMED, Reason.THROTTLED, Reason.UNSUPPORTED, *FULL)
-"""A probe that fails for one of these reasons does not count."""
 FIRST_KEY: Final = 2_000_000_000
 """Keys look like those of the workload, in case a client parses them."""
 USES_MAX: Final = 20
@@ -43,15 +41,13 @@ class Prober:
 
     Attributes:
         series: Every series that was begun.
-        has_undone: Whether the function that reverts a probe, such as `release`, has been served.
-        ignored_error: The error of the latest probe that did not count.
+        undone_at: The nodes at which the function that reverts a probe, such as `release`, has been served.
     """
 
     def __init__(self, run: Controls) -> None:
         self.series: list[Series] = []
         self._values = count(1_000_000_000)
-        self.has_undone = False
-        self.ignored_error = ""
+        self.undone_at = set[str]()
         self._run = run
         self._nodes = list(run.cluster.client_facing_nodes)  # the one that served last comes first
         self._key_numbers = count(FIRST_KEY)
@@ -64,7 +60,7 @@ class Prober:
         """Continue with unused keys, and with values from this number on. A server may reject duplicates."""
         self._values = count(first_value)
         self._free_keys = deque([self._name_key()])
-        self.has_undone = False
+        self.undone_at = set[str]()
 
     def can_send(self, access: Access) -> bool:
         """Whether there is a way to probe the reads, or the writes."""
@@ -86,7 +82,7 @@ class Prober:
     ) -> None:
         """Send one probe. It belongs to the baseline if it also ends before the first fault."""
         attempt = await self._probe(access, example, node)
-        if attempt and is_before_faults():
+        if is_before_faults():
             self._baselines[access, example.f].append(attempt)
 
     def list_targets(self, traffic: Traffic) -> list[str]:
@@ -117,9 +113,8 @@ class Prober:
             if may_reuse_key and not self._has_written:
                 # The service may accept only the workload's keys. Its final reads are over, so try one of those.
                 control = await self._probe(series.access, example, series.node, keeps_key=True)
-                attempt = control if control and control.completion.type == "ok" else attempt
-            if attempt:
-                insort(series.samples, attempt.sample)
+                attempt = control if control.completion.type == "ok" else attempt
+            insort(series.samples, attempt.sample)
 
         patience_s = self._choose_patience_s(traffic)
         async with asyncio.TaskGroup() as probes:
@@ -144,8 +139,7 @@ class Prober:
     def _name_key(self) -> str:
         return f"k{next(self._key_numbers)}"
 
-    async def _probe(self, access: Access, example: Op, target: str, *, keeps_key: bool = False) -> Attempt | None:
-        """Return None if the outcome says nothing about the servers."""
+    async def _probe(self, access: Access, example: Op, target: str, *, keeps_key: bool = False) -> Attempt:
         run = self._run
         sent_s = run.now_s()
         # With one key to spare, the keys move between the nodes. That shows whether they are replicas or shards.
@@ -170,13 +164,10 @@ class Prober:
                 break
             failures.append(completion)
         else:
-            completion = next((each for each in failures if each.reason in NO_EVIDENCE), failures[0])
+            completion = next((each for each in failures if each.reason in outages.NO_EVIDENCE), failures[0])
         if self._uses[key] < USES_MAX:
             self._free_keys.append(key)
         error = "" if served else redact_error(completion.error or "")
-        if not served and completion.reason in NO_EVIDENCE:
-            self.ignored_error = error
-            return None
         return Attempt(Sample(round(sent_s, 3), round(run.now_s(), 3), served, error), op, completion)
 
     def _renew(self, write: Op) -> Op:
@@ -200,7 +191,7 @@ class Prober:
             if completion.type == "ok":
                 token = None if FUNCTIONS[undo].reads else completion.value
                 last = await clients.send(node, replace(op, f=undo, value=token))
-                self.has_undone |= is_served(last)
+                self.undone_at.update([node, CLUSTER] if is_served(last) else [])
             if last.type != "ok":
                 self._uses[op.key] = USES_MAX  # a lock may still be held
         return completion

@@ -23,7 +23,7 @@ from splitbrain.harness.health.traffic import Attempt, Traffic, collect_traffic,
 from splitbrain.harness.runs.background import run_in_background
 from splitbrain.harness.runs.controls import Controls
 from splitbrain.harness.runs.monitors.monitor import Monitor
-from splitbrain.harness.runs.probe_loop import InconclusiveProbeError, Probe
+from splitbrain.harness.runs.probe_loop import InconclusiveProbeError, PermanentProbeError, Probe
 from splitbrain.harness.runs.prober import CONDITIONAL, Prober, is_conditional
 from splitbrain.history.functions import ACCESSES, FUNCTIONS, UNDOS, Access, find_access
 from splitbrain.history.op import NEMESIS, Op
@@ -179,9 +179,8 @@ class _Confirmation(Probe):
             for target in targets:
                 yield _Trial(traffic, example, self._prober.begin_series(traffic, target))
             # A short baseline may miss a node. If several others served, it probably has to as well.
-            if (len(serving) > 1 and not rejecting) or any(
-                self._were_concurrent(traffic, each) for each in self._periods
-            ):
+            have_all_served = len(serving) > 1 and not rejecting
+            if any(have_all_served or self._were_concurrent(traffic, period) for period in self._periods):
                 for node in sorted(set(self.run.cluster.client_facing_nodes).difference(targets, rejecting)):
                     series = Series(access=self.name, f=traffic.f, node=node, expected=0.5, samples=[])
                     yield _Trial(traffic, example, series, is_guess=True)
@@ -244,14 +243,16 @@ class _Confirmation(Probe):
 
         await self._prober.extend(series, trial.traffic, trial.example, self._monitor.interval_s, is_undecided)
         if score() < 0:
-            if (undo := FUNCTIONS[series.f].undone_by) and not (self._prober.has_undone or run.is_driven or series.key):
+            undo = FUNCTIONS[series.f].undone_by
+            if undo and not (series.node in self._prober.undone_at or run.is_driven or series.key):
                 raise InconclusiveProbeError(f"no {undo} probe was served")
             return ""
-        if len(series.samples) == first:
-            raise InconclusiveProbeError(f'the probes got no usable response ("{self._prober.ignored_error}")')
         outage = outages.find_worst_suffix(series.samples, series.expected) or series.samples[first:]
         problem = outages.describe_failures(series, outage, "probes")
-        if trial.is_guess or outages.score(outage, series.expected) < outages.PROVEN:
+        limit = run.test.system.lifecycle.recovery
+        if trial.is_guess and limit.kind == "set" and outage[-1].sent_s > self._periods[-1].start_s + limit.seconds:
+            raise PermanentProbeError(problem)
+        if trial.is_guess or not outages.is_proven(outage, series.expected):
             raise InconclusiveProbeError(problem)
         return problem
 

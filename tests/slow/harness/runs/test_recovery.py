@@ -530,7 +530,10 @@ def test_probes_release_their_locks(tmp_path):
 
 @pytest.mark.parametrize(("f", "error", "outcome"), [("acquire", "held", "violation"), ("release", "down", "untested")])
 def test_an_unused_lock_must_be_granted_and_released_again(tmp_path, f, error, outcome):
-    assert run_service(Service(failing([f], error=error), DECLARED), tmp_path, workload=LOCKS).result.outcome == outcome
+    assert (
+        run_service(Service(failing([f], ["n3"], error=error), DECLARED), tmp_path, workload=LOCKS).result.outcome
+        == outcome
+    )
 
 
 def test_probes_do_not_fill_a_key(tmp_path):
@@ -582,3 +585,11 @@ def test_the_counterexample_shows_a_failure_of_the_outage(tmp_path, until_s):
 def test_two_brief_relapses_are_not_one_long_outage(tmp_path):
     service = Service(lambda op, node, s: (6 < s < 8 or 10 < s < 12) and "down", Lifecycle(recover_s=5))
     assert run_service(service, tmp_path, after_s=15).result.outcome == "untested"
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_throttling_does_not_turn_a_steady_error_rate_into_a_violation(tmp_path, seed):
+    steady = failing(from_s=-NEVER, share=0.05, seed=seed)
+    throttled = failing(WRITES, until_s=20, share=0.95, error="throttled")
+    service = Service(lambda *request: steady(*request) or throttled(*request), Lifecycle(recover_s=3))
+    assert run_service(service, tmp_path, after_s=25).result.outcome == "untested"
