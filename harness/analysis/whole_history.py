@@ -115,14 +115,14 @@ def check_by_options(
         offered = {name for each in checkers if each.info.checked for name in (each.info.name, *each.info.checked)}
         named = [name for names in options.checkers or () for name in names.split("+") if name in offered]
         result = analyze(ordered, checkers, budget, run, named=named, title=options.path.name, verify=options.verify)
-        if not ordered.header.splitbrain and result.reason != REFUTED and _is_null_read_decisive_op(ordered, result):
+        if not ordered.header.splitbrain and result.reason != REFUTED and _is_null_read_decisive(ordered, result):
             return msgspec.structs.replace(result, reason=NULL_MAY_BE_UNKNOWN)
         return result
 
     return check_with_ties(history, check_in_order, budget)
 
 
-def _is_null_read_decisive_op(history: History, result: Result) -> bool:
+def _is_null_read_decisive(history: History, result: Result) -> bool:
     """Whether the decisive operation of a violation is a read of null."""
     decisive_ops = []  # indexes of invocations in the history
     for verdict in result.verdicts:

@@ -316,7 +316,7 @@ class ProgramClient:
             program = self._opening.result()
         except SetupError as error:
             await self.close()
-            return op.fail(programs.note_failure(f"client: {error}"), node=home)
+            return op.fail(programs.note_failure(Reason.CLIENT.with_message(error)), node=home)
         if program.exited.done():
             await self.close()
             return op.fail(programs.note_failure(program.describe_exit()), node=home)

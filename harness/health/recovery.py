@@ -410,8 +410,10 @@ def _need_recovered_workload(run: RecordedRun) -> Iterator[CoverageGap]:
 
 def _check_end(series: Series, run: RecordedRun) -> CoverageGap | None:
     """Return a gap if the workload's last requests outside the faults are an outage."""
+    if run.servers is None or all(each.is_served for each in series.samples):
+        return None
     marker = run.find_marker(FINAL_READS)
-    if run.servers is None or marker is None or all(each.is_served for each in series.samples):
+    if marker is None:
         return None
     probes = [result for result in run.probes if result.probe == series.access]
     periods = run.healed_periods[-1:] if series.key or series.node else run.healed_periods

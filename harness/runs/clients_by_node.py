@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from splitbrain.history.op import Op
+from splitbrain.history.reasons import Reason
 from splitbrain.interfaces.protocols import Client
 
 
@@ -25,7 +26,7 @@ class ClientsByNode:
             try:
                 self._clients[node] = self._open_client(node)
             except OSError as error:
-                return op.fail(f"client: {error}")  # nothing was sent
+                return op.fail(Reason.CLIENT.with_message(error))  # nothing was sent
         return await self._clients[node].invoke(op)
 
     async def close(self) -> None:

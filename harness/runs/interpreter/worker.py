@@ -16,6 +16,7 @@ from typing import Final, Protocol
 from splitbrain.base import plugin_files, system_files
 from splitbrain.base.errors import SplitbrainError
 from splitbrain.history.op import Op
+from splitbrain.history.reasons import Reason
 from splitbrain.interfaces.protocols import Client, Nemesis
 
 OpenClient = Callable[[int, int], Client]
@@ -126,7 +127,7 @@ class ClientInvoker:
             try:
                 client = self._open_client(self._worker, op.process)
             except (OSError, SplitbrainError) as error:
-                return op.fail(f"client: {error}"[:MAX_ERROR_CHARACTERS])  # nothing was sent
+                return op.fail(Reason.CLIENT.with_message(error)[:MAX_ERROR_CHARACTERS])  # nothing was sent
             self._client = client
             self._process = op.process
         return await client.invoke(op)

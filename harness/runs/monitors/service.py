@@ -172,6 +172,7 @@ class _Confirmation(Probe):
         baseline = [attempt for traffic in all_traffic for attempt in traffic.baseline if attempt.node]
         serving = {attempt.node for attempt in baseline if attempt.sample.is_served}
         rejecting = {attempt.node for attempt in baseline if not attempt.sample.is_served}
+        have_all_served = len(serving) > 1 and not rejecting
         for traffic in all_traffic:
             candidates = reversed(_list_successes(traffic.attempts) or traffic.attempts)
             example = min((attempt.invocation for attempt in candidates), key=is_conditional)
@@ -179,7 +180,6 @@ class _Confirmation(Probe):
             for target in targets:
                 yield _Trial(traffic, example, self._prober.begin_series(traffic, target))
             # A short baseline may miss a node. If several others served, it probably has to as well.
-            have_all_served = len(serving) > 1 and not rejecting
             if any(have_all_served or self._were_concurrent(traffic, period) for period in self._periods):
                 for node in sorted(set(self.run.cluster.client_facing_nodes).difference(targets, rejecting)):
                     series = Series(access=self.name, f=traffic.f, node=node, expected=0.5, samples=[])
