@@ -362,6 +362,7 @@ class HttpClient:
                 "request": request.name,
                 "clauses": clauses,
                 "is_empty_read": is_read and not value,
+                "has_data": is_read and bool(value) and isinstance(self._api.decode(value), int | list),
                 "only_lacks_fields": all(each.endswith(IS_PRESENT) or search(each, fields) is None for each in clauses),
             }
             # A guess says nothing about the service, and probes ignore this reason.

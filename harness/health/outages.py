@@ -33,6 +33,8 @@ RECOVERED: Final = -math.log(100)
 NO_EVIDENCE: Final = (Reason.CLIENT, Reason.MALFORMED, Reason.THROTTLED, Reason.UNSUPPORTED, *FULL)
 EXPECTED_MIN: Final = 0.01
 EXPECTED_MAX: Final = 0.9
+LATER_RATE_MAX: Final = 0.75
+"""As at EXPECTED_MAX, it then takes five failures to suspect an outage."""
 
 
 def estimate_rate(baseline: Sequence[Sample], standard_errors: float = 3) -> float:
@@ -83,6 +85,16 @@ def find_worst_prefix(samples: Sequence[Sample], expected: float) -> Sequence[Sa
 def find_worst_suffix(samples: Sequence[Sample], expected: float) -> Sequence[Sample]:
     """Like `find_worst_prefix`, but backwards from the last request."""
     return find_worst_prefix(samples[::-1], expected)[::-1]
+
+
+def find_initial_failures(samples: Sequence[Sample]) -> Sequence[Sample]:
+    """Return the failures before the first success, if the later requests make so many `SUSPECTED`.
+
+    This needs no baseline, so it also works for a slow service and after an early fault.
+    """
+    failures = list(takewhile(lambda sample: not sample.is_served, samples))
+    rate = cap_rate(LATER_RATE_MAX, samples[len(failures) :])
+    return failures if -len(failures) * math.log(1 - rate) >= SUSPECTED else []
 
 
 def select(samples: Sequence[Sample], start_s: float, end_s: float = math.inf) -> list[Sample]:

@@ -15,6 +15,7 @@ A declared limit applies after every heal. From then until the next fault, the r
 
     an outage                                                          an anomaly
     one that follows a recovery, and is shorter than the limit         a gap: it may have a cause of its own
+    one at a node that is only assumed to serve (`runs/prober.py`)     a gap
     a suspected outage, also among the workload's operations           a gap
 
 `RECOVERY` also requires complete final reads.
@@ -24,7 +25,7 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import dropwhile, groupby
+from itertools import dropwhile, groupby, product, takewhile
 from typing import Final, Literal, NamedTuple
 
 import numpy as np
@@ -70,6 +71,7 @@ from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 
 ADVICE_LOOK: Final = "Look at the servers' logs."
 ADVICE_LOOK_OR_WAIT: Final = "Look at the servers' logs, or raise --quiet-period."
+ADVICE_BASELINE: Final = "If a node never serves, give it a client before the first fault, or raise --interval."
 LIVENESS: Final = "liveness"
 """The guarantee that a cluster serves again once all faults are healed."""
 BURST_S: Final = 1.0
@@ -225,7 +227,7 @@ class _Outage(NamedTuple):
         earlier = earlier[len(outages.find_worst_prefix(earlier, series.expected)) :]
         has_recovered = not series.key and outages.score(earlier, series.expected) <= outages.RECOVERED
         is_brief_relapse = has_recovered and self.length_s <= limit.seconds
-        return outages.is_proven(self.samples, series.expected) and not is_brief_relapse
+        return outages.is_proven(self.samples, series.expected) and not is_brief_relapse and not series.is_assumed
 
     def describe(self, noun: str) -> str:
         first_s, last_s = (self.samples[end].sent_s - self.period.start_s for end in (0, -1))
@@ -239,7 +241,9 @@ def _find_late_outages(run: RecordedRun, all_series: Iterable[Series], limit: Li
         for period in run.healed_periods:
             samples = outages.select(series.samples, period.start_s + limit.seconds, period.end_s)
             worst = outages.find_worst(samples, series.expected)
-            if outages.score(worst, series.expected) >= outages.SUSPECTED and not _is_exempt(series, period, run):
+            if outages.score(worst, series.expected) < outages.SUSPECTED:
+                worst = outages.find_initial_failures(samples) if series.spacing_s else []
+            if worst and not _is_exempt(series, period, run):
                 yield _Outage(series, period, worst)
 
 
@@ -329,6 +333,8 @@ def _need_passed_probes(run: RecordedRun) -> Iterator[CoverageGap]:
 def _advise_on_probe(result: ProbeResult, run: RecordedRun) -> str:
     assert run.servers is not None
     limit = run.servers.recovery
+    if any(each.is_assumed and (each.access, each.node) == (result.probe, result.node) for each in run.probe_series):
+        return f"{ADVICE_LOOK} {ADVICE_BASELINE}"
     needs_a_limit = limit.kind != "set" and result in list_timed_out(run)
     return advise_on_limit(limit) if needs_a_limit else ADVICE_LOOK
 
@@ -364,7 +370,7 @@ def _need_responsive_nodes(run: RecordedRun) -> Iterator[CoverageGap]:
         yield CoverageGap(detail, ADVICE_LOOK_OR_WAIT)
     elif absent and run.final_read_results.serving:
         detail = f"{', '.join(absent)} served none of the final reads, although other nodes did."
-        yield CoverageGap(detail, f"{ADVICE_LOOK} If a node never serves, give it a client before the first fault.")
+        yield CoverageGap(detail, f"{ADVICE_LOOK} {ADVICE_BASELINE}")
     elif late:
         yield CoverageGap(f"{', '.join(late)} served again only after the final reads.", is_tolerated=True)
     elif find_unready(run.history.fault_events):
@@ -375,13 +381,13 @@ def _need_responsive_nodes(run: RecordedRun) -> Iterator[CoverageGap]:
 
 
 def _should_serve(node: str, run: RecordedRun) -> bool:
-    """Whether followers serve reads, and this node did not reject them from the start, as a witness does."""
-    reads = [traffic for traffic in run.traffic if traffic.access == "reads"]
-    if any(node in traffic.serving_nodes for traffic in reads):
-        return True
-    has_rejected = any(each.node == node and not each.sample.is_served for one in reads for each in one.baseline)
+    """Where no probes decide that: whether this node served reads before, or others now serve them concurrently."""
+    if any(result.probe == "reads" for result in run.probes):
+        return False
+    if reads := [traffic for traffic in run.traffic if traffic.access == "reads"]:
+        return any(node in traffic.serving_nodes for traffic in reads)
     final = [op for op in run.history.events[run.find_marker(FINAL_READS) :] if op.type == "ok" and op.node]
-    return bool(run.faults) and not has_rejected and served_concurrently(final)
+    return bool(run.faults) and served_concurrently(final)
 
 
 def _need_no_late_outage(run: RecordedRun) -> Iterator[CoverageGap]:
@@ -389,14 +395,30 @@ def _need_no_late_outage(run: RecordedRun) -> Iterator[CoverageGap]:
     if run.servers is None or run.servers.recovery.kind != "set" or _select(run, "gap", "anomaly"):
         return
     limit = run.servers.recovery
-    workload = (series for traffic in run.traffic for series in (traffic.series, *traffic.split()))
+    workload = (series for traffic in run.traffic for series in traffic.all_series)
     details = [outage.describe("probes") for outage in _find_late_outages(run, run.probe_series, limit)] or [
         f"{outage.describe('operations')} No probe confirms that."
         for outage in _find_late_outages(run, workload, limit)
         if outage.length_s > BURST_S
     ]
+    details += [
+        f"{outage.describe('operations')} Nothing shows that this key recovered in time."
+        for outage in _find_abandoned_keys(run, limit)
+    ]
     if details:
         yield CoverageGap(f"{details[0]} The limit for a recovery is {limit.seconds:g} s.", ADVICE_LOOK)
+
+
+def _find_abandoned_keys(run: RecordedRun, limit: Limit) -> Iterator[_Outage]:
+    """Find the keys that the workload left in an outage of their own. Probes on other keys say nothing about them."""
+    periods = [period for period in run.healed_periods if period.start_s + limit.seconds < period.end_s]
+    for traffic in run.traffic:
+        for series, period in product(traffic.all_series, periods):
+            samples = outages.select(series.samples, period.start_s, period.end_s) if series.key else []
+            failures = list(takewhile(lambda sample: not sample.is_served, reversed(samples)))[::-1]
+            is_suspected = outages.score(failures, series.expected) >= outages.SUSPECTED
+            if is_suspected and traffic.was_served_during(failures) and not _is_exempt(series, period, run):
+                yield _Outage(series, period, failures)
 
 
 def _need_recovered_workload(run: RecordedRun) -> Iterator[CoverageGap]:
@@ -404,7 +426,7 @@ def _need_recovered_workload(run: RecordedRun) -> Iterator[CoverageGap]:
     for access in ACCESSES:
         if all(result.has_passed for result in run.probes if result.probe == access):
             traffic = [each for each in run.traffic if each.access == access]
-            gaps = [_check_end(series, run) for each in traffic for series in (each.series, *each.split())]
+            gaps = [_check_end(series, run) for each in traffic for series in each.all_series]
             yield from sorted(filter(None, gaps), key=lambda gap: gap.is_tolerated)[:1]
 
 

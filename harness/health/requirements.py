@@ -146,7 +146,7 @@ def _need_fitting_responses(run: RecordedRun) -> Iterator[CoverageGap]:
 
 
 def _need_fitting_conditions(run: RecordedRun) -> Iterator[CoverageGap]:
-    """A derived success condition is a guess. What it rejects may be an acknowledgement, or show a loss."""
+    """A derived success condition is a guess. What it rejects may be an acknowledgement, a stale read or a loss."""
     marker = run.find_marker(DERIVED_CONDITIONS)
     if marker is None:
         return
@@ -161,7 +161,9 @@ def _need_fitting_conditions(run: RecordedRun) -> Iterator[CoverageGap]:
         doubtful = [
             (op, unmet)
             for op, unmet in rejected
-            if counts[op.f] > REJECTED_SHARE_MAX * totals[op.f] or _may_show_loss(op, unmet, run)
+            if counts[op.f] > REJECTED_SHARE_MAX * totals[op.f]
+            or unmet.get("has_data")
+            or _may_show_loss(op, unmet, run)
         ]
         example, unmet = (doubtful or rejected)[-1]
         detail = (

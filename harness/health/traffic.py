@@ -7,14 +7,18 @@ reasons of their own: they are idle, keep broken connections, and conflict with 
 from __future__ import annotations
 
 import math
+from bisect import bisect_left
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from statistics import median
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from splitbrain.harness.health import outages
+from splitbrain.harness.health.recovery_times import HealedPeriod, list_healed_periods
 from splitbrain.history.faults import fault_windows
 from splitbrain.history.final_responses import served_concurrently
 from splitbrain.history.functions import READING_MICRO_OPS, UNDOS, WRITES, Access, find_access, is_served
@@ -42,18 +46,38 @@ class Traffic:
 
     Attributes:
         baseline: Those that completed before the first fault; in a run without faults, the first quarter.
+        periods: The times without faults after the first one.
     """
 
     access: Access
     f: str
     attempts: Sequence[Attempt]
     baseline: Sequence[Attempt]
+    periods: Sequence[HealedPeriod]
 
     @cached_property
     def serving_nodes(self) -> list[str]:
         """The nodes that served the same keys concurrently in the baseline; [] if only leaders served."""
-        successes = [each.completion for each in self.baseline if each.completion.type == "ok" and each.completion.node]
-        return sorted({str(op.node) for op in successes}) if served_concurrently(successes) else []
+        return _list_concurrent_nodes(self.baseline)
+
+    @cached_property
+    def is_shared(self) -> bool:
+        """Whether several nodes served the same keys concurrently at any time without a fault."""
+        return bool(self.serving_nodes) or any(
+            _list_concurrent_nodes(self._select(period.start_s, period.end_s)) for period in self.periods
+        )
+
+    def _select(self, start_s: float, end_s: float) -> Sequence[Attempt]:
+        first, last = (bisect_left(self.attempts, time_s, key=_get_sent_s) for time_s in (start_s, end_s))
+        return self.attempts[first:last]
+
+    def was_served_during(self, outage: Sequence[Sample]) -> bool:
+        """Whether the nodes that failed these requests served their other requests meanwhile."""
+        failed = set(outage)
+        attempts = self._select(outage[0].sent_s, outage[-1].sent_s)
+        nodes = {each.node for each in attempts if each.sample in failed}
+        others = [each.sample for each in attempts if each.sample not in failed and nodes & {each.node, None}]
+        return outages.score(others, self.series.expected) <= outages.RECOVERED
 
     @cached_property
     def _nodes(self) -> list[str]:
@@ -91,18 +115,20 @@ class Traffic:
                 kept.append(attempt)
         return kept
 
-    def split(self) -> Iterator[Series]:
-        """Yield a series for each serving node, and one for each key. The overall rate can hide one that fails."""
+    @cached_property
+    def all_series(self) -> list[Series]:
+        """`series`, then one for each serving node and for each key. The overall rate can hide one that fails."""
+        parts = [self.series]
         for node in self.serving_nodes:
             expected = outages.cap_rate(self.series.expected, self.select_baseline(node))
             samples = [attempt.sample for attempt in self.attempts if attempt.node == node]
-            yield Series(access=self.access, f=self.f, node=node, expected=expected, samples=samples)
-        if self.f == "txn":
-            return  # conflicts make the rate of a hot key arbitrary
-        baselines = group_by_key(self._skip_followers(self.baseline))
-        for key, attempts in group_by_key(self._skip_followers(self.attempts)).items():
-            expected = outages.cap_rate(self.series.expected, _list_samples(baselines[key]))
-            yield Series(access=self.access, f=self.f, key=key, expected=expected, samples=_list_samples(attempts))
+            parts.append(replace(self.series, node=node, expected=expected, samples=samples))
+        if self.f != "txn":  # conflicts make the rate of a hot key arbitrary
+            baselines = group_by_key(self._skip_followers(self.baseline))
+            for key, attempts in group_by_key(self._skip_followers(self.attempts)).items():
+                expected = outages.cap_rate(self.series.expected, _list_samples(baselines[key]))
+                parts.append(replace(self.series, key=key, expected=expected, samples=_list_samples(attempts)))
+        return parts
 
 
 def collect_traffic(events: Sequence[Op]) -> list[Traffic]:
@@ -136,12 +162,12 @@ def collect_traffic(events: Sequence[Op]) -> list[Traffic]:
             for each in attempts
             if each.sample.latency_s >= usual_s or each.completion.reason is not Reason.TIMEOUT
         ]
-        attempts.sort(key=lambda attempt: attempt.sample.sent_s)
+        attempts.sort(key=_get_sent_s)
         if first_fault is None:
             baseline = attempts[: math.ceil(len(attempts) / 4)]
         else:
             baseline = [attempt for attempt in attempts if attempt.completion.index < first_fault]
-        traffic.append(Traffic(access, f, attempts, baseline))
+        traffic.append(Traffic(access, f, attempts, baseline, list_healed_periods(fault_events)))
     return traffic
 
 
@@ -158,3 +184,12 @@ def group_by_key(attempts: Sequence[Attempt]) -> defaultdict[str, list[Attempt]]
 
 def _list_samples(attempts: Sequence[Attempt]) -> list[Sample]:
     return [attempt.sample for attempt in attempts]
+
+
+def _list_concurrent_nodes(attempts: Sequence[Attempt]) -> list[str]:
+    successes = [each.completion for each in attempts if each.completion.type == "ok" and each.completion.node]
+    return sorted({str(op.node) for op in successes}) if served_concurrently(successes) else []
+
+
+def _get_sent_s(attempt: Attempt) -> float:
+    return attempt.sample.sent_s

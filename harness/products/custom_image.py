@@ -54,7 +54,8 @@ def build_command(image: Image, arguments: Sequence[str]) -> list[str]:
     for start in range(len(command) if arguments else 0):
         match command[start:]:
             case [shell, flags, script, *rest] if shell.endswith("sh") and re.fullmatch("-[a-z]*c", flags):
-                if re.search(r"\$\{?[@*0]", script):  # it passes its arguments on; the first becomes $0
+                last = len(rest[1:]) + len(arguments)
+                if re.search(rf"\$\{{?([@*0]|{last})", script):  # it passes its arguments on; the first becomes $0
                     return [*command, *([] if rest or "$0" in script else [shell]), *arguments]
                 return [*command[:start], shell, flags, _pass_arguments(image, script.strip()), shell, *arguments]
     return [*command, *arguments]

@@ -1,8 +1,17 @@
 """Sends the requests of the probes `reads` and `writes`, and collects them for the history.
 
 A probe repeats a request that succeeded in the workload. A write gets a new value, and a key that nobody else is
-using, so a healthy system has no reason to reject it. Nodes that served concurrently before the first fault are probed
-separately. Otherwise a probe of the CLUSTER tries one node after another.
+using, so a healthy system has no reason to reject it.
+
+A violation needs evidence that a node has to serve, and a pass needs evidence that it need not:
+
+    in the baseline                                                the node is
+    it served concurrently with others, and no node only failed    required: an outage can be a violation
+    it only failed, and it never served later: a witness           not probed
+    requests failed, and nodes never served concurrently: leaders  not probed
+    otherwise                                                      assumed: an outage makes the run untested
+
+If no node is required, the CLUSTER is. A probe of it tries one node after another.
 """
 
 from __future__ import annotations
@@ -32,6 +41,9 @@ FIRST_KEY: Final = 2_000_000_000
 USES_MAX: Final = 20
 """How often a key is written, so that no collection fills up and no account runs dry."""
 CONDITIONAL: Final = ("cas", "delete", "remove")
+REJECTIONS_MIN: Final = 5
+"""Fewer failures in the baseline may be chance, and show no role."""
+ASSUMED_RATE: Final = 0.5
 IN_FLIGHT_MAX: Final = 8
 """How many probes of one series are sent within the timeout of an operation, if none gets a response."""
 
@@ -85,18 +97,45 @@ class Prober:
         if is_before_faults():
             self._baselines[access, example.f].append(attempt)
 
-    def list_targets(self, traffic: Traffic) -> list[str]:
-        """List the nodes that must each serve a function; [CLUSTER] if one suffices."""
-        return [node for node in self._pool(traffic).serving_nodes if node in self._nodes] or [CLUSTER]
+    def list_targets(self, traffic: Traffic, all_traffic: Sequence[Traffic]) -> list[str]:
+        """List the required and the assumed nodes of a function."""
+        test = self._run.test
+        related = [self._pool(each) for each in all_traffic if each.access == traffic.access]
+        failures = Counter(each.node for one in related for each in one.baseline if not each.sample.is_served)
+        traffic = self._pool(traffic)
+        nodes = list(self._run.cluster.client_facing_nodes)
+        if traffic.is_shared:
+            serving = _find_serving([*traffic.baseline, *traffic.attempts])
+            assumed = [node for node in nodes if node in serving or failures[node] < REJECTIONS_MIN]
+        elif test.system.only_leader_answers or test.clients.only_leader_answers or len(nodes) == 1:
+            assumed = []
+        elif test.system.lifecycle.recovery.kind == "set":
+            assumed = nodes if failures.total() < REJECTIONS_MIN else []
+        else:  # no probes have extended the baseline, and no limit is claimed
+            assumed = nodes if len(_find_serving(traffic.baseline)) > 1 and not failures else []
+        return list(dict.fromkeys([*self._list_required(traffic), *(assumed if traffic.periods else ())]))
+
+    def _list_required(self, traffic: Traffic) -> list[str]:
+        """If a node only failed, it has a role, which a failover may give to another node."""
+        has_roles = {each.node for each in traffic.baseline if each.node} != _find_serving(traffic.baseline)
+        return [node for node in traffic.serving_nodes if node in self._nodes and not has_roles] or [CLUSTER]
 
     def begin_series(self, traffic: Traffic, node: str, *, key: str = "", interval_s: float = 0.0) -> Series:
         """Return an empty series. With `interval_s`, it is one that monitors a limit."""
         own = dataclasses.replace(traffic, baseline=self._baselines[traffic.access, traffic.f])
-        expected = max(self._pool(traffic).estimate_rate(node), own.estimate_rate(node) if own.baseline else 0.0)
+        pooled = self._pool(traffic)
+        is_assumed = node not in (CLUSTER, *self._list_required(pooled))
+        expected = max(pooled.estimate_rate(node), own.estimate_rate(node) if own.baseline else 0.0)
         expected = max(outages.cap_rate(expected, own.select_baseline(each)) for each in self._resolve(node))
-        spacing_s = max(interval_s, self._choose_patience_s(traffic)) if interval_s else 0.0
         series = Series(
-            access=traffic.access, f=traffic.f, node=node, key=key, expected=expected, spacing_s=spacing_s, samples=[]
+            access=traffic.access,
+            f=traffic.f,
+            node=node,
+            key=key,
+            expected=max(expected, ASSUMED_RATE) if is_assumed else expected,
+            is_assumed=is_assumed,
+            spacing_s=max(interval_s, self._choose_patience_s(traffic)) if interval_s else 0.0,
+            samples=[],
         )
         self.series.append(series)
         return series
@@ -203,6 +242,10 @@ class Prober:
         except TimeoutError:
             error = Reason.TIMEOUT
         return op.info(error) if error else op.ok()
+
+
+def _find_serving(attempts: Sequence[Attempt]) -> set[str]:
+    return {attempt.node for attempt in attempts if attempt.node and attempt.sample.is_served}
 
 
 def is_conditional(write: Op) -> bool:

@@ -24,7 +24,7 @@ from contextlib import AbstractContextManager, contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final, Literal, TypeVar
 
 import msgspec
 from msgspec.structs import replace
@@ -49,7 +49,7 @@ from splitbrain.harness.runs.preparation import prepare_test, require_available
 from splitbrain.harness.testing.values import CallCheck, to_json
 from splitbrain.history import Header
 from splitbrain.history.functions import ACCESSES, READS, Access, is_read_only
-from splitbrain.history.op import FINAL_READS, NEMESIS, OBSERVATIONS, Op
+from splitbrain.history.op import FINAL_READS, OBSERVATIONS, Op, build_fault_op
 from splitbrain.history.reasons import Reason
 from splitbrain.interfaces.system import System
 from splitbrain.plan import Plan
@@ -401,12 +401,12 @@ class DrivenRun:
         main_phase_s = max((op.time or 0 for op in events[:final_index] if op.f not in OBSERVATIONS), default=0) / 1e9
         return replace(build_exact_plan(plan, self._faults, events, final_index), time_limit_s=main_phase_s + 1)
 
-    async def _invoke_nemesis(self, verb: str, index: int) -> Any:
+    async def _invoke_nemesis(self, verb: Literal["start", "stop"], index: int) -> Any:
         """Start or stop a fault, and return the value of the completion."""
-        f = f"{verb}-{self._faults[index].kind}"
+        invocation = build_fault_op(verb, self._faults[index].kind, {"planned": index})
         async with self._nemesis_lock:
-            await self.controls.interpreter.run(phases(Op(process=NEMESIS, f=f, value={"planned": index})))
-            completion = next(op for op in reversed(self.controls.recorder.events) if op.f == f)
+            await self.controls.interpreter.run(phases(invocation))
+            completion = next(op for op in reversed(self.controls.recorder.events) if op.f == invocation.f)
         if completion.type != "ok":
             raise InfrastructureError(f"Cannot {verb} the fault {self._faults[index].kind}: {completion.error}.")
         return completion.value

@@ -164,6 +164,7 @@ class Series(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     Attributes:
         key: The workload's key, if the series is about only that one.
         expected: A lower bound of their success rate before the first fault.
+        is_assumed: Whether the baseline leaves open if the node has to serve. An outage is then no violation.
         spacing_s: For probes: the longest time from one to the next while they are due, even if they get no response.
         samples: In the order in which they were sent.
     """
@@ -173,6 +174,7 @@ class Series(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     node: str = CLUSTER
     key: str = ""
     expected: Annotated[float, msgspec.Meta(ge=0.001, le=0.999)]
+    is_assumed: bool = False
     spacing_s: Annotated[float, msgspec.Meta(ge=0)] = 0.0
     samples: list[Sample]
 

@@ -11,20 +11,19 @@ from __future__ import annotations
 import asyncio
 import math
 from collections import Counter
-from collections.abc import AsyncIterator, Iterator, Sequence
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import replace
-from itertools import takewhile
+from itertools import count, takewhile
 from typing import Final, NamedTuple
 
 from splitbrain.harness.health import outages
-from splitbrain.harness.health.recovery_times import HealedPeriod, list_healed_periods
+from splitbrain.harness.health.recovery_times import list_healed_periods
 from splitbrain.harness.health.traffic import Attempt, Traffic, collect_traffic, group_by_key
 from splitbrain.harness.runs.background import run_in_background
 from splitbrain.harness.runs.controls import Controls
 from splitbrain.harness.runs.monitors.monitor import Monitor
-from splitbrain.harness.runs.probe_loop import InconclusiveProbeError, PermanentProbeError, Probe
-from splitbrain.harness.runs.prober import CONDITIONAL, Prober, is_conditional
+from splitbrain.harness.runs.probe_loop import InconclusiveProbeError, Probe
+from splitbrain.harness.runs.prober import CONDITIONAL, REJECTIONS_MIN, Prober, is_conditional
 from splitbrain.history.functions import ACCESSES, FUNCTIONS, UNDOS, Access, find_access
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.history.servers import CLUSTER, Series, to_event
@@ -105,8 +104,10 @@ class ServiceMonitor(Monitor):
     async def _monitor(self, access: Access) -> None:
         prober = self.prober
         interval_s = min(INTERVAL_S_MAX, max(INTERVAL_S_MIN, self.interval_s))
-        # With a limit that can only expire after the workload, as in a hunt's rerun, the workload stays undisturbed.
-        needs_baseline = self._limit.seconds < self.run.test.plan.time_limit_s
+        nodes = self.run.cluster.client_facing_nodes
+        # With a limit that can only expire after the workload, as in a hunt's rerun, only the nodes' roles are probed.
+        is_short = self._limit.seconds < self.run.test.plan.time_limit_s
+        needs_baseline = is_short or len(nodes) > 1
 
         def can_begin() -> bool:
             return access in self._examples and prober.can_send(access) and (needs_baseline or self._is_due())
@@ -117,13 +118,18 @@ class ServiceMonitor(Monitor):
             await asyncio.sleep(INTERVAL_S_MAX)
 
         async def measure_baseline(node: str) -> None:
-            while self._is_before_faults():
+            for _ in count() if is_short else range(REJECTIONS_MIN):
+                if not self._is_before_faults():
+                    break
                 probe = prober.extend_baseline(access, self._examples[access], node, self._is_before_faults)
                 await asyncio.gather(probe, asyncio.sleep(interval_s))
 
-        await asyncio.gather(*map(measure_baseline, self.run.cluster.client_facing_nodes))
+        await asyncio.gather(*map(measure_baseline, nodes))
+        while not self._is_due():  # noqa: ASYNC110 - it is a time
+            await asyncio.sleep(INTERVAL_S_MIN)
         example = self._examples[access]
-        traffic = {(each.access, each.f): each for each in collect_traffic(self.run.recorder.events)}[access, example.f]
+        all_traffic = collect_traffic(self.run.recorder.events)
+        [traffic] = [each for each in all_traffic if (each.access, each.f) == (access, example.f)]
 
         async def follow(target: str) -> None:
             series = prober.begin_series(traffic, target, interval_s=interval_s)
@@ -132,14 +138,13 @@ class ServiceMonitor(Monitor):
                     await prober.extend(series, traffic, example, interval_s, self._is_due)
                 await asyncio.sleep(INTERVAL_S_MIN)
 
-        await asyncio.gather(*map(follow, prober.list_targets(traffic)))
+        await asyncio.gather(*map(follow, prober.list_targets(traffic, all_traffic)))
 
 
 class _Trial(NamedTuple):
     traffic: Traffic
     example: Op
     series: Series
-    is_guess: bool = False  # then it is not recorded, and can only make the run untested
 
 
 class _Confirmation(Probe):
@@ -160,35 +165,16 @@ class _Confirmation(Probe):
         ]
         if not self._prober.can_send(self.name):
             return
-        self._periods = list_healed_periods([op for op in self.run.recorder.events if op.process == NEMESIS])
-        trials = sorted(self._plan_trials(traffic), key=lambda trial: is_conditional(trial.example))
-        for each in traffic if self._periods and not self.run.is_driven else ():
-            for node in dict.fromkeys([CLUSTER, *self._prober.list_targets(each)]):
-                trials += self._plan_key_trials(each, node)
-        for trial in trials:
-            self._pending.setdefault(trial.series.node, []).append(trial)
-
-    def _plan_trials(self, all_traffic: Sequence[Traffic]) -> Iterator[_Trial]:
-        baseline = [attempt for traffic in all_traffic for attempt in traffic.baseline if attempt.node]
-        serving = {attempt.node for attempt in baseline if attempt.sample.is_served}
-        rejecting = {attempt.node for attempt in baseline if not attempt.sample.is_served}
-        have_all_served = len(serving) > 1 and not rejecting
-        for traffic in all_traffic:
-            candidates = reversed(_list_successes(traffic.attempts) or traffic.attempts)
+        trials = []
+        for each in traffic:
+            candidates = reversed(_list_successes(each.attempts) or each.attempts)
             example = min((attempt.invocation for attempt in candidates), key=is_conditional)
-            targets = self._prober.list_targets(traffic)
-            for target in targets:
-                yield _Trial(traffic, example, self._prober.begin_series(traffic, target))
-            # A short baseline may miss a node. If several others served, it probably has to as well.
-            if any(have_all_served or self._were_concurrent(traffic, period) for period in self._periods):
-                for node in sorted(set(self.run.cluster.client_facing_nodes).difference(targets, rejecting)):
-                    series = Series(access=self.name, f=traffic.f, node=node, expected=0.5, samples=[])
-                    yield _Trial(traffic, example, series, is_guess=True)
-
-    @staticmethod
-    def _were_concurrent(traffic: Traffic, period: HealedPeriod) -> bool:
-        attempts = [each for each in traffic.attempts if period.start_s <= each.sample.sent_s < period.end_s]
-        return bool(replace(traffic, baseline=attempts).serving_nodes)
+            targets = self._prober.list_targets(each, traffic)
+            trials += [_Trial(each, example, self._prober.begin_series(each, target)) for target in targets]
+            for node in dict.fromkeys([CLUSTER, *targets]) if each.periods and not self.run.is_driven else ():
+                trials += self._plan_key_trials(each, node)
+        for trial in sorted(trials, key=lambda trial: (bool(trial.series.key), is_conditional(trial.example))):
+            self._pending.setdefault(trial.series.node, []).append(trial)
 
     def _plan_key_trials(self, traffic: Traffic, node: str) -> list[_Trial]:
         """Choose the keys that failed after the last fault and, for writes to the CLUSTER, those unused since."""
@@ -204,7 +190,7 @@ class _Confirmation(Probe):
         failures = Counter[str]()
         for key, attempts in reversed(by_key.items()):
             last = attempts[-1].sample
-            is_recent = last.sent_s >= self._periods[-1].start_s
+            is_recent = last.sent_s >= traffic.periods[-1].start_s
             if key not in never_served and (not last.is_served if is_recent else checks_unused):
                 failures[key] = sum(1 for _ in takewhile(lambda each: not each.sample.is_served, reversed(attempts)))
         return [
@@ -249,10 +235,7 @@ class _Confirmation(Probe):
             return ""
         outage = outages.find_worst_suffix(series.samples, series.expected) or series.samples[first:]
         problem = outages.describe_failures(series, outage, "probes")
-        limit = run.test.system.lifecycle.recovery
-        if trial.is_guess and limit.kind == "set" and outage[-1].sent_s > self._periods[-1].start_s + limit.seconds:
-            raise PermanentProbeError(problem)
-        if trial.is_guess or not outages.is_proven(outage, series.expected):
+        if series.is_assumed or not outages.is_proven(outage, series.expected):
             raise InconclusiveProbeError(problem)
         return problem
 

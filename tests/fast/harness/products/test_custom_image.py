@@ -61,6 +61,7 @@ def test_a_mistake_is_rejected_before_anything_starts(words, advice):
         ("sh -c serve", "ignored", "-b", """sh -c 'serve "$@"' sh -b"""),
         ("sh -c 'serve $@' --", "", "-b", "sh -c 'serve $@' -- -b"),
         ("", "sh -c 'serve $@'", "-b", "sh -c 'serve $@' sh -b"),
+        ("sh -c 'serve $1'", "", "-b", "sh -c 'serve $1' sh -b"),
         ("", "tini -- bash -ec 'a; exec b 2>&1'", "-b", """tini -- bash -ec 'a; exec b 2>&1 "$@"' bash -b"""),
     ],
 )

@@ -2,7 +2,7 @@
 
 import random
 from collections import Counter
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import pytest
 
@@ -16,8 +16,9 @@ from tests.support.scripted_service import HANGS, NEVER, NODES, Service, run_ser
 WORDS = ["aborted", "timeout", "mismatch", "held", "table not found", "serialization failed", "client", "40001", "pear"]
 PARTIAL_OVERRUN_S = 20
 """The stated resolution is for requests that all fail. Generated partial outages exceed their limit by this much."""
-KEY_FAILURES_MIN = 30
-"""Only the workload sees one key recover late, so the resolution for that is a number of requests."""
+KEY_FAILURES_MIN = 20
+"""Only the workload sees one key recover late, so the resolution for that is a number of requests of one
+function."""
 
 
 @dataclass(frozen=True)
@@ -38,6 +39,9 @@ class Case:
     error: str
     from_s: float
     until_s: float
+    declares_leader: bool
+    fault_s: float = 10.0
+    has_witness: bool = False
 
 
 def generate(seed):
@@ -64,6 +68,20 @@ def generate(seed):
         error=dice.choice(["unavailable", "aborted", "http-409", HANGS]),
         from_s=delay_s,
         until_s=until_s + (2 if delay_s else 0),
+        declares_leader=only_leader_serves,
+    )
+
+
+def generate_with_short_baseline(seed):
+    """An early fault, or too few clients, may hide which nodes have to serve."""
+    case = generate(seed)
+    dice = random.Random(f"baseline {seed}")
+    return replace(
+        case,
+        concurrency=dice.choice([1, 2, 3]),
+        fault_s=dice.choice([0.05, 0.3, 2.0, 5.0]),
+        has_witness=not case.only_leader_serves and case.nodes != ("n2",) and dice.random() < 0.2,
+        declares_leader=False,
     )
 
 
@@ -76,16 +94,18 @@ def run_case(case, directory):
             keys.append(op.key)
         if case.only_leader_serves and node != ("n1" if seconds < 0 else "n2"):
             return "not-leader"
+        if case.has_witness and node == "n2":
+            return "witness"
         matches = op.f in case.functions and node in case.nodes and (not case.has_one_key or op.key in keys)
         if matches and case.from_s <= seconds < case.until_s and dice.random() < case.share:
             return case.error
         return dice.random() < case.steady_errors and "busy"
 
     lifecycle = Lifecycle(recover_s=case.limit_s)
-    service = Service(find_error, lifecycle, latency_s=case.latency_s, only_leader_answers=case.only_leader_serves)
+    service = Service(find_error, lifecycle, latency_s=case.latency_s, only_leader_answers=case.declares_leader)
     after_s = 3 + case.limit_s + (10 if case.until_s == NEVER else case.until_s)
     fields = {"seed": case.seed, "rate": case.rate, "concurrency": case.concurrency}
-    return run_service(service, directory, kills_s=(10.0,), after_s=after_s, **fields)
+    return run_service(service, directory, kills_s=(case.fault_s,), after_s=after_s, **fields)
 
 
 def grade(case, finished):
@@ -94,8 +114,8 @@ def grade(case, finished):
     if outcome == "violation":
         return "right" if overrun_s > 0 else "wrong"
     if outcome == "valid" and overrun_s > 0:
-        failures = sum(op.error == case.error.replace(HANGS, "timeout") for op in finished.history.events)
-        if case.has_one_key and overrun_s < NEVER and failures < KEY_FAILURES_MIN:
+        failures = Counter(op.f for op in finished.history.events if op.error == case.error.replace(HANGS, "timeout"))
+        if case.has_one_key and overrun_s < NEVER and max(failures.values(), default=0) < KEY_FAILURES_MIN:
             return "below the resolution"
         return (
             "below the resolution" if overrun_s <= max(map(measure_resolution_s, finished.servers.series)) else "wrong"
@@ -104,12 +124,16 @@ def grade(case, finished):
 
 
 @pytest.mark.parametrize(
-    ("seeds", "verdict_share"),
-    [(range(40), 0.75), pytest.param(range(10_000, 11_000), 0.9, marks=pytest.mark.torture)],
-    ids=str,
+    ("generator", "seeds", "verdict_share"),
+    [
+        (generate, range(40), 0.75),
+        (generate_with_short_baseline, range(20), 0.3),
+        pytest.param(generate, range(10_000, 11_000), 0.9, marks=pytest.mark.torture),
+        pytest.param(generate_with_short_baseline, range(10_000, 10_300), 0.3, marks=pytest.mark.torture),
+    ],
 )
-def test_no_generated_service_gets_a_wrong_verdict(tmp_path, seeds, verdict_share):
-    cases = [generate(seed) for seed in seeds]
+def test_no_generated_service_gets_a_wrong_verdict(tmp_path, generator, seeds, verdict_share):
+    cases = [generator(seed) for seed in seeds]
     grades = {case: grade(case, run_case(case, tmp_path / str(case.seed))) for case in cases}
     counts = Counter(grades.values())
     print(dict(counts))

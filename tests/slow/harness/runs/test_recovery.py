@@ -559,11 +559,11 @@ def test_a_limit_below_the_resolution_is_not_met_by_a_slower_workload(tmp_path):
         pytest.param(
             lambda op, node, s: op.f == "cas" and len(op.key) < 5 and s > 0 and "no", 3, "violation", id="cas"
         ),
-        pytest.param(failing(WRITES, ["n3"]), 2, "untested", id="a node without a client"),
+        pytest.param(failing(WRITES, ["n3"]), 2, "violation", id="a node without a client"),
         pytest.param(lambda op, node, s: len(op.key) > 5 and "bad key", 3, "valid", id="only the workload's keys"),
     ],
 )
-def test_the_confirmation_without_baseline_probes(tmp_path, error, concurrency, outcome):
+def test_the_confirmation_of_a_limit_that_outlasts_the_workload(tmp_path, error, concurrency, outcome):
     assert run_service(Service(error, DECLARED), tmp_path, concurrency=concurrency).result.outcome == outcome
 
 
@@ -593,3 +593,15 @@ def test_throttling_does_not_turn_a_steady_error_rate_into_a_violation(tmp_path,
     throttled = failing(WRITES, until_s=20, share=0.95, error="throttled")
     service = Service(lambda *request: steady(*request) or throttled(*request), Lifecycle(recover_s=3))
     assert run_service(service, tmp_path, after_s=25).result.outcome == "untested"
+
+
+@pytest.mark.parametrize("until_s", [8, NEVER])
+@pytest.mark.parametrize("nodes", [["n2"], ["n2", "n3"]], ids=str)
+def test_a_node_that_the_baseline_missed_cannot_pass_without_serving(tmp_path, nodes, until_s):
+    service = Service(failing(WRITES, nodes, until_s=until_s), Lifecycle(recover_s=2))
+    assert run_service(service, tmp_path, kills_s=(0.01,), after_s=12, concurrency=1).result.outcome == "untested"
+
+
+def test_a_role_that_moves_to_another_node_is_no_violation(tmp_path):
+    service = Service(lambda op, node, s: op.f == "read" and node == ("n1" if s < 0 else "n2") and "leader", DECLARED)
+    assert run_service(service, tmp_path).result.outcome == "untested"
