@@ -361,8 +361,7 @@ class HttpClient:
             unmet = {
                 "request": request.name,
                 "clauses": clauses,
-                "is_empty_read": is_read and not value,
-                "has_data": is_read and bool(value) and isinstance(self._api.decode(value), int | list),
+                "is_plausible_read": is_read and (not value or isinstance(self._api.decode(value), int | list)),
                 "only_lacks_fields": all(each.endswith(IS_PRESENT) or search(each, fields) is None for each in clauses),
             }
             # A guess says nothing about the service, and probes ignore this reason.

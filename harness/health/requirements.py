@@ -161,9 +161,7 @@ def _need_fitting_conditions(run: RecordedRun) -> Iterator[CoverageGap]:
         doubtful = [
             (op, unmet)
             for op, unmet in rejected
-            if counts[op.f] > REJECTED_SHARE_MAX * totals[op.f]
-            or unmet.get("has_data")
-            or _may_show_loss(op, unmet, run)
+            if counts[op.f] > REJECTED_SHARE_MAX * totals[op.f] or _may_show_anomaly(op, unmet, run)
         ]
         example, unmet = (doubtful or rejected)[-1]
         detail = (
@@ -174,10 +172,10 @@ def _need_fitting_conditions(run: RecordedRun) -> Iterator[CoverageGap]:
         yield CoverageGap(detail, advice, is_tolerated=not doubtful, is_warning=not doubtful)
 
 
-def _may_show_loss(op: Op, unmet: Mapping[str, object], run: RecordedRun) -> bool:
-    """A read without a value passes for an error only if it has something new, and a fault explains it."""
+def _may_show_anomaly(op: Op, unmet: Mapping[str, object], run: RecordedRun) -> bool:
+    """An empty read, or one with data, passes for an error only if it has something new, and a fault explains it."""
     is_in_fault = any(fault.overlaps(op.index, op.index) for fault in run.faults)
-    return bool(unmet["is_empty_read"] and (unmet["only_lacks_fields"] or not is_in_fault))
+    return bool(unmet.get("is_plausible_read", True) and (unmet["only_lacks_fields"] or not is_in_fault))
 
 
 def _note_overload(run: RecordedRun) -> Iterator[CoverageGap]:

@@ -164,3 +164,19 @@ def test_a_leader_in_a_derived_condition_is_untested_until_the_advice_is_followe
 def test_a_loss_in_an_unknown_form_is_not_valid(run):
     api = Api(1, workload="register", is_lossy=True, omits_lost_value=True, absent_status=404, names_leader=False)
     assert run(api).outcome == "untested"
+
+
+def test_a_stale_read_with_a_new_field_is_not_valid(run):
+    class Caching(Api):
+        def respond(self, node, key, argument, *, is_in_fault):
+            status, body = super().respond(node, key, argument, is_in_fault=is_in_fault)
+            if self.has_failed_over and not (is_in_fault or argument or self.lost) and len(self.data[key]) > 2:
+                self.lost.add(key)
+                body = self.build_body({"value": self.data[key][0], "result": 0}) | {"cached": True}
+            return status, body
+
+    paths = {"value": ["value"], "result": ["errno"]}
+    traits = {"is_lossy": False, "is_in_list": False, "rejected_share": 0, "results": (0, 0, 5)}
+    result = run(Caching(1, workload="register", paths=paths, **traits))
+    assert result.outcome == "untested"
+    assert "cached" in result.reason
