@@ -38,7 +38,7 @@ RETRY_PAUSES_S: Final = (0.02, 0.1)
 EXCHANGES_MAX: Final = 3
 """How many of an operation's requests the history keeps."""
 EMPTY_PAGES_MAX: Final = 10
-"""A service that filters may return empty pages before further elements. Others always announce a next page."""
+"""A service that filters may return empty pages before further elements. So after this many, the read fails."""
 PAGINATED: Final = "paginated"
 ETAG_ATTEMPTS: Final = 3
 UNWRITTEN: Final = ""
@@ -285,7 +285,9 @@ class HttpClient:
         pages: list[tuple[_Target, list[Any]]] = []
         target: _Target | None = _Target(read, values)
         offset = empty_count = 0
-        while target is not None and empty_count < EMPTY_PAGES_MAX:
+        while target is not None:
+            if empty_count == EMPTY_PAGES_MAX:
+                raise RequestError(f"{PAGINATED}: {empty_count} empty pages in a row, each with a new cursor")
             elements, response = await self._read(target)
             if target.cursor and response.status in self._api.absent:
                 raise RequestError(f"{PAGINATED}: the next page got {self._describe(response)}")

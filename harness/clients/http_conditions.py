@@ -101,6 +101,7 @@ class _Samples:
                 step = name if name.isascii() and name.isidentifier() else json.dumps(name)
                 yield from self.derive(f"{path}.{step}", depth)
         elif kinds == {list} and all(len(each) == len(found[0]) <= ELEMENTS_MAX for each in found):
+            yield f"length({path}) == `{len(found[0])}`"
             for index in range(len(found[0])):
                 yield from self.derive(f"{path}[{index}]", depth)
         elif kinds == {str}:

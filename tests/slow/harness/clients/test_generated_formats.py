@@ -46,6 +46,7 @@ class Api:
                 (word(), word(), word()),
                 (None, None, word()),
                 ([], [], [word()]),
+                ([1], [1], [1, word()]),
                 (OMITTED, OMITTED, {word(): word()}),
                 (1, 1, OMITTED),
                 ("done with KEY", "done with KEY", f"{word()} KEY"),
