@@ -567,8 +567,6 @@ def _describe_recovery(run: RecordedRun) -> str:
         sentence = "The cluster served at the end; the recovery of writes was not tested."
     elif resolutions_s := [outages.measure_resolution_s(each) for each in run.probe_series if each.spacing_s]:
         sentence += f" It met the recovery limit, at a resolution of {max(resolutions_s):.1f} s."
-    elif run.faults and run.servers is not None and run.servers.recovery.kind == "set":
-        sentence += " It had recovered before the limit first expired."
     return " ".join(filter(None, [sentence, describe_longest(run.recovery_times)]))
 
 

@@ -164,7 +164,9 @@ class Recovery:
                 break
             if has_responded:
                 failed_s = attempted_s
-            is_within_limit = run.now_s() < deadline_s or attempts < ATTEMPTS_MIN
+            # An attempt that began within a declared limit proves nothing, however late it ends.
+            is_declared = run.test.system.lifecycle.recovery.kind == "set"
+            is_within_limit = (attempted_s if is_declared else run.now_s()) < deadline_s or attempts < ATTEMPTS_MIN
             has_time = probe.has_time(is_within_limit=is_within_limit)
             if ending := await self._give_up(probe, node, has_time=has_time):
                 break

@@ -2,8 +2,8 @@
 
     baseline ── fault ── limit ── probes ── fault ── limit ── probes ── final reads ── confirm
 
-Until the final reads, probes run only if a recovery limit is declared: one read and one write per node. Afterwards,
-every run confirms that each function of its workload has recovered, and retries the keys that may be stuck.
+If a recovery limit is declared, one read and one write per node are probed until the run ends. After the final reads,
+every run also confirms that each function of its workload has recovered, and retries the keys that may be stuck.
 """
 
 from __future__ import annotations
@@ -50,6 +50,8 @@ class ServiceMonitor(Monitor):
         self._examples: dict[Access, Op] = {}
         self._keys: set[str] = set()
         self._is_confirming = False
+        self._is_over = False
+        self._following = {access: asyncio.Lock() for access in ACCESSES}
 
     @asynccontextmanager
     async def during_run(self) -> AsyncIterator[None]:
@@ -58,6 +60,9 @@ class ServiceMonitor(Monitor):
             self.run.recorder.listeners.append(self._on_event)
             async with run_in_background(self._monitor("reads")), run_in_background(self._monitor("writes")):
                 yield
+                self._is_over = True
+                for following in self._following.values():
+                    await following.acquire()  # a probe that still hangs is evidence too
             await self.run.clients.unrecorded.close()
         else:
             yield
@@ -69,7 +74,7 @@ class ServiceMonitor(Monitor):
         return [_Confirmation(self, access) for access in ACCESSES]
 
     def begin_confirmation(self) -> list[Traffic]:
-        """End the monitoring, and return the whole workload."""
+        """End the baseline, and return the whole workload."""
         if not self._is_confirming:
             self._is_confirming = True
             self._traffic = collect_traffic(self.run.recorder.events)
@@ -93,7 +98,7 @@ class ServiceMonitor(Monitor):
         return self._healed_s is None and not self._is_confirming
 
     def _is_due(self) -> bool:
-        return self.run.now_s() >= (self._healed_s or math.inf) + self._limit.seconds and not self._is_confirming
+        return self.run.now_s() >= (self._healed_s or math.inf) + self._limit.seconds and not self._is_over
 
     async def _has_own_keys(self) -> bool:
         """Whether the probes' writes are known to stay invisible to the workload."""
@@ -133,12 +138,13 @@ class ServiceMonitor(Monitor):
 
         async def follow(target: str) -> None:
             series = prober.begin_series(traffic, target, interval_s=interval_s)
-            while not self._is_confirming:
+            while not self._is_over:
                 if self._is_due():
                     await prober.extend(series, traffic, example, interval_s, self._is_due)
                 await asyncio.sleep(INTERVAL_S_MIN)
 
-        await asyncio.gather(*map(follow, prober.list_targets(traffic, all_traffic)))
+        async with self._following[access]:
+            await asyncio.gather(*map(follow, prober.list_targets(traffic, all_traffic)))
 
 
 class _Trial(NamedTuple):

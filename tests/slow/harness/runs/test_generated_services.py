@@ -42,6 +42,7 @@ class Case:
     declares_leader: bool
     fault_s: float = 10.0
     has_witness: bool = False
+    ends_at_heal: bool = False
 
 
 def generate(seed):
@@ -73,7 +74,7 @@ def generate(seed):
 
 
 def generate_with_short_baseline(seed):
-    """An early fault, or too few clients, may hide which nodes have to serve."""
+    """An early fault, or too few clients, may hide which nodes have to serve. The workload may also end early."""
     case = generate(seed)
     dice = random.Random(f"baseline {seed}")
     return replace(
@@ -82,6 +83,7 @@ def generate_with_short_baseline(seed):
         fault_s=dice.choice([0.05, 0.3, 2.0, 5.0]),
         has_witness=not case.only_leader_serves and case.nodes != ("n2",) and dice.random() < 0.2,
         declares_leader=False,
+        ends_at_heal=not (case.from_s or case.has_one_key) and dice.random() < 0.4,
     )
 
 
@@ -105,7 +107,9 @@ def run_case(case, directory):
     service = Service(find_error, lifecycle, latency_s=case.latency_s, only_leader_answers=case.declares_leader)
     after_s = 3 + case.limit_s + (10 if case.until_s == NEVER else case.until_s)
     fields = {"seed": case.seed, "rate": case.rate, "concurrency": case.concurrency}
-    return run_service(service, directory, kills_s=(case.fault_s,), after_s=after_s, **fields)
+    return run_service(
+        service, directory, kills_s=(case.fault_s,), after_s=0 if case.ends_at_heal else after_s, **fields
+    )
 
 
 def grade(case, finished):

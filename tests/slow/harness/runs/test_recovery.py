@@ -605,3 +605,16 @@ def test_a_node_that_the_baseline_missed_cannot_pass_without_serving(tmp_path, n
 def test_a_role_that_moves_to_another_node_is_no_violation(tmp_path):
     service = Service(lambda op, node, s: op.f == "read" and node == ("n1" if s < 0 else "n2") and "leader", DECLARED)
     assert run_service(service, tmp_path).result.outcome == "untested"
+
+
+@pytest.mark.parametrize("limit_s", range(20, 26))
+@pytest.mark.parametrize(("late_s", "outcomes"), [(-1, ["valid"]), (5, ["untested", "violation"])])
+def test_a_hanging_probe_counts_by_when_it_was_sent(tmp_path, limit_s, late_s, outcomes):
+    service = Service(failing(WRITES, until_s=limit_s + late_s, error=HANGS), Lifecycle(recover_s=limit_s))
+    assert run_service(service, tmp_path, after_s=0, op_timeout_s=5.0).result.outcome in outcomes
+
+
+def test_waiting_for_reads_hides_no_late_recovery_of_writes(tmp_path):
+    reads, writes = failing(["read"], ["n3"], until_s=58), failing(WRITES, ["n3"], until_s=75)
+    service = Service(lambda *request: reads(*request) or writes(*request), Lifecycle(recover_s=60))
+    assert run_service(service, tmp_path, rate=3.0, kills_s=(20.0,)).result.outcome == "violation"
