@@ -363,7 +363,7 @@ class HttpClient:
             unmet = {
                 "request": request.name,
                 "clauses": clauses,
-                "is_plausible_read": is_read and (not value or isinstance(self._api.decode(value), int | list)),
+                "is_read": is_read,
                 "only_lacks_fields": all(each.endswith(IS_PRESENT) or search(each, fields) is None for each in clauses),
             }
             # A guess says nothing about the service, and probes ignore this reason.

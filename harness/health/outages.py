@@ -99,9 +99,14 @@ def find_initial_failures(samples: Sequence[Sample]) -> Sequence[Sample]:
 
 def select(samples: Sequence[Sample], start_s: float, end_s: float = math.inf) -> list[Sample]:
     """Select the requests that were sent and completed within a period."""
+    return [sample for sample in select_sent(samples, start_s, end_s) if sample.completed_s <= end_s]
+
+
+def select_sent(samples: Sequence[Sample], start_s: float, end_s: float) -> list[Sample]:
+    """Select the requests that were sent within a period."""
     first = bisect_left(samples, start_s, key=lambda sample: sample.sent_s)
     last = bisect_left(samples, end_s, key=lambda sample: sample.sent_s)
-    return [sample for sample in samples[first:last] if sample.completed_s <= end_s]
+    return list(samples[first:last])
 
 
 def measure_resolution_s(series: Series) -> float:

@@ -227,7 +227,8 @@ class _Outage(NamedTuple):
         earlier = earlier[len(outages.find_worst_prefix(earlier, series.expected)) :]
         has_recovered = not series.key and outages.score(earlier, series.expected) <= outages.RECOVERED
         is_brief_relapse = has_recovered and self.length_s <= limit.seconds
-        return outages.is_proven(self.samples, series.expected) and not is_brief_relapse and not series.is_assumed
+        completed = outages.select(self.samples, self.period.start_s, self.period.end_s)
+        return outages.is_proven(completed, series.expected) and not is_brief_relapse and not series.is_assumed
 
     def describe(self, noun: str) -> str:
         first_s, last_s = (self.samples[end].sent_s - self.period.start_s for end in (0, -1))
@@ -240,6 +241,9 @@ def _find_late_outages(run: RecordedRun, all_series: Iterable[Series], limit: Li
     for series in all_series:
         for period in run.healed_periods:
             samples = outages.select(series.samples, period.start_s + limit.seconds, period.end_s)
+            if series.spacing_s:  # a probe that was already overdue at the next fault is suspicious, but no proof
+                last_s = period.end_s - series.spacing_s
+                samples = outages.select_sent(series.samples, period.start_s + limit.seconds, last_s)
             worst = outages.find_worst(samples, series.expected)
             if outages.score(worst, series.expected) < outages.SUSPECTED:
                 worst = outages.find_initial_failures(samples) if series.spacing_s else []
@@ -565,8 +569,8 @@ def _describe_recovery(run: RecordedRun) -> str:
         sentence = f"The cluster served at the end, but not at {', '.join(rejecting)}."
     elif run.faults and not _has_passed("writes", run):
         sentence = "The cluster served at the end; the recovery of writes was not tested."
-    elif resolutions_s := [outages.measure_resolution_s(each) for each in run.probe_series if each.spacing_s]:
-        sentence += f" It met the recovery limit, at a resolution of {max(resolutions_s):.1f} s."
+    if resolutions_s := [outages.measure_resolution_s(each) for each in run.probe_series if each.spacing_s]:
+        sentence += f" Its probes met the recovery limit, at a resolution of {max(resolutions_s):.1f} s."
     return " ".join(filter(None, [sentence, describe_longest(run.recovery_times)]))
 
 

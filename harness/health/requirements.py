@@ -173,9 +173,9 @@ def _need_fitting_conditions(run: RecordedRun) -> Iterator[CoverageGap]:
 
 
 def _may_show_anomaly(op: Op, unmet: Mapping[str, object], run: RecordedRun) -> bool:
-    """An empty read, or one with data, passes for an error only if it has something new, and a fault explains it."""
+    """A read passes for an error only if it has something new, and a fault explains it."""
     is_in_fault = any(fault.overlaps(op.index, op.index) for fault in run.faults)
-    return bool(unmet.get("is_plausible_read", True) and (unmet["only_lacks_fields"] or not is_in_fault))
+    return bool(unmet.get("is_read", True) and (unmet["only_lacks_fields"] or not is_in_fault))
 
 
 def _note_overload(run: RecordedRun) -> Iterator[CoverageGap]:

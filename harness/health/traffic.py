@@ -12,6 +12,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cached_property
+from itertools import groupby
 from statistics import median
 from typing import NamedTuple
 
@@ -188,7 +189,12 @@ def _list_samples(attempts: Sequence[Attempt]) -> list[Sample]:
 
 def _list_concurrent_nodes(attempts: Sequence[Attempt]) -> list[str]:
     successes = [each.completion for each in attempts if each.completion.type == "ok" and each.completion.node]
-    return sorted({str(op.node) for op in successes}) if served_concurrently(successes) else []
+    nodes_by_key = defaultdict(list)
+    for op in successes:
+        nodes_by_key[str(op.key)].append(op.node)
+    # A key that only moves on to other nodes may have one leader at a time.
+    has_returned = any(len(list(groupby(nodes))) > len(set(nodes)) for nodes in nodes_by_key.values())
+    return sorted({str(op.node) for op in successes}) if has_returned and served_concurrently(successes) else []
 
 
 def _get_sent_s(attempt: Attempt) -> float:

@@ -6,7 +6,7 @@ using, so a healthy system has no reason to reject it.
 A violation needs evidence that a node has to serve, and a pass needs evidence that it need not:
 
     in the baseline                                                the node is
-    it served concurrently with others, and no node only failed    required: an outage can be a violation
+    it served concurrently with others, and no node has a role     required: an outage can be a violation
     it only failed, and it never served later: a witness           not probed
     requests failed, and nodes never served concurrently: leaders  not probed
     otherwise                                                      assumed: an outage makes the run untested
@@ -28,6 +28,7 @@ from msgspec.structs import replace
 
 from splitbrain.base.blocking_calls import call_detached
 from splitbrain.harness.health import outages
+from splitbrain.harness.health.recorded_run import LEADER_READS
 from splitbrain.harness.health.traffic import Attempt, Traffic
 from splitbrain.harness.runs.controls import Controls
 from splitbrain.history.functions import FUNCTIONS, READING_MICRO_OPS, Access, is_served
@@ -116,15 +117,28 @@ class Prober:
         return list(dict.fromkeys([*self._list_required(traffic), *(assumed if traffic.periods else ())]))
 
     def _list_required(self, traffic: Traffic) -> list[str]:
-        """If a node only failed, it has a role, which a failover may give to another node."""
-        has_roles = {each.node for each in traffic.baseline if each.node} != _find_serving(traffic.baseline)
+        """If a node only failed, or did so on some key, it has a role, which a failover may give to another node."""
+        requests = [((each.node, str(each.invocation.key)), each.sample) for each in traffic.baseline if each.node]
+        served = {place for place, sample in requests if sample.is_served}
+        rejections = Counter(place for place, _ in requests if place not in served)
+        serving = {node for node, _ in served}
+        has_roles = self._serves_at_leader(traffic.access) or any(
+            node not in serving or times >= REJECTIONS_MIN for (node, _), times in rejections.items()
+        )
         return [node for node in traffic.serving_nodes if node in self._nodes and not has_roles] or [CLUSTER]
+
+    def _serves_at_leader(self, access: Access) -> bool:
+        test = self._run.test
+        reads_replicas = access == "reads" and test.plan.options.get("read") not in (None, *LEADER_READS)
+        return (test.system.only_leader_answers or test.clients.only_leader_answers) and not reads_replicas
 
     def begin_series(self, traffic: Traffic, node: str, *, key: str = "", interval_s: float = 0.0) -> Series:
         """Return an empty series. With `interval_s`, it is one that monitors a limit."""
         own = dataclasses.replace(traffic, baseline=self._baselines[traffic.access, traffic.f])
         pooled = self._pool(traffic)
         is_assumed = node not in (CLUSTER, *self._list_required(pooled))
+        if key and node != CLUSTER:  # it may never have held that key
+            is_assumed |= node not in _find_serving([each for each in traffic.attempts if each.invocation.key == key])
         expected = max(pooled.estimate_rate(node), own.estimate_rate(node) if own.baseline else 0.0)
         expected = max(outages.cap_rate(expected, own.select_baseline(each)) for each in self._resolve(node))
         series = Series(
@@ -145,6 +159,9 @@ class Prober:
     ) -> None:
         """Send a probe every `interval_s` while `is_due()`. Probes overlap only if a response is overdue."""
         is_workload_served = all(sample.is_served for sample in traffic.series.samples[-USES_MAX:])
+        if series.access == "reads" and not series.key:  # a node may hold only some of the keys
+            served = (each for each in reversed(traffic.attempts) if each.node == series.node and each.sample.is_served)
+            example = next((each.invocation for each in served), example)
         may_reuse_key = series.access == "writes" and is_workload_served and not (series.spacing_s or series.key)
 
         async def probe() -> None:

@@ -92,7 +92,7 @@ class Op(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
         http_exchange: On a completion, its HTTP requests and responses, shortened and redacted. Only reports use it.
         exchange_status: On a completion, the status of its last HTTP request; None if that got no response.
         unmet: If a derived success condition rejected that response: the "request", the false "clauses", whether it
-            "is_plausible_read" (empty, or with data), and whether it "only_lacks_fields".
+            "is_read", and whether it "only_lacks_fields".
     """
 
     index: Bounded = -1

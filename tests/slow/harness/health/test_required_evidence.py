@@ -140,7 +140,7 @@ def remove_the_kill(copy):
 
 
 def omit_a_value(copy):
-    unmet = {"request": "read", "clauses": ["value != `null`"], "is_plausible_read": True, "only_lacks_fields": True}
+    unmet = {"request": "read", "clauses": ["value != `null`"], "is_read": True, "only_lacks_fields": True}
     copy.answers()[0].update(type="info", error=Reason.MALFORMED, unmet=unmet)
     copy.events.append({"process": "nemesis", "type": "info", "f": "derived-conditions", "value": {"read": "value"}})
 

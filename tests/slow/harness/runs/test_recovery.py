@@ -139,7 +139,7 @@ def test_waiting_for_a_lost_request_exceeds_no_limit(tmp_path, concurrency):
     service = Service(failing(until_s=0.5, error=HANGS), Lifecycle(recover_s=5))
     finished = run_service(service, tmp_path, after_s=17, concurrency=concurrency, op_timeout_s=10.0)
     finished.assert_valid()
-    assert "It met the recovery limit" in recovery_requirement(finished).shown
+    assert "met the recovery limit" in recovery_requirement(finished).shown
 
 
 @pytest.mark.parametrize(("from_s", "concurrency", "outcome"), [(0, 2, "untested"), (-NEVER, 3, "valid")])
@@ -618,3 +618,19 @@ def test_waiting_for_reads_hides_no_late_recovery_of_writes(tmp_path):
     reads, writes = failing(["read"], ["n3"], until_s=58), failing(WRITES, ["n3"], until_s=75)
     service = Service(lambda *request: reads(*request) or writes(*request), Lifecycle(recover_s=60))
     assert run_service(service, tmp_path, rate=3.0, kills_s=(20.0,)).result.outcome == "violation"
+
+
+@pytest.mark.parametrize(("serving", "op_timeout_s"), [(["n1"], 2.0), (NODES, 5.0)], ids=str)
+def test_probes_that_hang_until_the_next_fault_do_not_pass(tmp_path, serving, op_timeout_s):
+    def find_error(op, node, seconds):
+        return HANGS if service.healed_s < 12 else node not in serving and "not-leader"
+
+    service = Service(find_error, Lifecycle(recover_s=2), only_leader_answers=len(serving) == 1)
+    result = run_service(service, tmp_path, kills_s=(10.0, 18.0), after_s=15, op_timeout_s=op_timeout_s).result
+    assert "after kill-1 ended" in result.reason
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_a_node_is_not_blamed_for_keys_that_it_never_held(tmp_path, seed):
+    service = Service(lambda op, node, s: node == NODES[int(op.key[1:]) % 3] and "moved", Lifecycle(recover_s=2))
+    assert not blamed(run_service(service, tmp_path, seed=seed, after_s=10))
