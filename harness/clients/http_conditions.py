@@ -28,7 +28,7 @@ Condition = Sequence[Sequence[str]]
 IS_PRESENT: Final = " != `null`"
 VALUES_MAX: Final = 2
 """A field may alternate, as between "created" and "updated". With more values, it is no result code."""
-ELEMENTS_MAX: Final = 4
+ELEMENTS_MAX: Final = 32
 DEPTH_MAX: Final = 8
 
 

@@ -88,7 +88,7 @@ def find_worst_suffix(samples: Sequence[Sample], expected: float) -> Sequence[Sa
 
 
 def find_initial_failures(samples: Sequence[Sample]) -> Sequence[Sample]:
-    """Return the failures before the first success, if the later requests make so many `SUSPECTED`.
+    """Return the failures before the first success, if that many are `SUSPECTED` at the later success rate.
 
     This needs no baseline, so it also works for a slow service and after an early fault.
     """

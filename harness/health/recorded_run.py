@@ -91,7 +91,7 @@ class RecordedRun:
 
     @cached_property
     def traffic(self) -> list[Traffic]:
-        return collect_traffic(self.history.events)
+        return collect_traffic(self.history.events, self.plan)
 
     @cached_property
     def healed_periods(self) -> list[HealedPeriod]:

@@ -242,8 +242,8 @@ def _find_late_outages(run: RecordedRun, all_series: Iterable[Series], limit: Li
         for period in run.healed_periods:
             samples = outages.select(series.samples, period.start_s + limit.seconds, period.end_s)
             if series.spacing_s:  # a probe that was already overdue at the next fault is suspicious, but no proof
-                last_s = period.end_s - series.spacing_s
-                samples = outages.select_sent(series.samples, period.start_s + limit.seconds, last_s)
+                sent = outages.select_sent(series.samples, period.start_s + limit.seconds, period.end_s)
+                samples = [each for each in sent if each.sent_s + min(each.latency_s, series.spacing_s) <= period.end_s]
             worst = outages.find_worst(samples, series.expected)
             if outages.score(worst, series.expected) < outages.SUSPECTED:
                 worst = outages.find_initial_failures(samples) if series.spacing_s else []
@@ -492,9 +492,13 @@ def _need_tested_limit(run: RecordedRun) -> Iterator[CoverageGap]:
             yield CoverageGap(detail, "Many probes failed, but the baseline is too short to compare: raise --interval.")
         elif coarse or not any(healed_s <= time_s <= healed_s + limit_s + run.plan.op_timeout_s for time_s in sent_s):
             yield CoverageGap(detail, is_tolerated=True, caveat=f"the recovery limit was not tested for {access}")
-        elif late and limit_s < (resolution_s := max(map(outages.measure_resolution_s, own))):
-            advice = f"Their resolution is {resolution_s:.1f} s, so choose a longer limit."
-            yield CoverageGap(f"{describe_longest(late)} The probes cannot confirm that.", advice)
+        elif late:
+            resolution_s = max(map(outages.measure_resolution_s, own))
+            detail = f"{describe_longest(late)} The probes cannot confirm that."
+            if limit_s < resolution_s:
+                yield CoverageGap(detail, f"Their resolution is {resolution_s:.1f} s, so choose a longer limit.")
+            elif any(each.seconds > limit_s + resolution_s for each in late):
+                yield CoverageGap(detail, ADVICE_LOOK)
 
 
 def _has_passed(probe: str, run: RecordedRun) -> bool:

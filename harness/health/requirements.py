@@ -173,7 +173,7 @@ def _need_fitting_conditions(run: RecordedRun) -> Iterator[CoverageGap]:
 
 
 def _may_show_anomaly(op: Op, unmet: Mapping[str, object], run: RecordedRun) -> bool:
-    """A read passes for an error only if it has something new, and a fault explains it."""
+    """A rejected read is tolerated only if it has a new or changed field, and came during a fault."""
     is_in_fault = any(fault.overlaps(op.index, op.index) for fault in run.faults)
     return bool(unmet.get("is_read", True) and (unmet["only_lacks_fields"] or not is_in_fault))
 

@@ -26,14 +26,16 @@ from splitbrain.history.functions import READING_MICRO_OPS, UNDOS, WRITES, Acces
 from splitbrain.history.op import FINAL_READS, NEMESIS, Op
 from splitbrain.history.reasons import Reason
 from splitbrain.history.servers import CLUSTER, Sample, Series
+from splitbrain.plan import Plan
 
 
 class Attempt(NamedTuple):
-    """A read or a write that has completed."""
+    """A read or a write that has completed. `home` is its client's first node, if a timeout names none."""
 
     sample: Sample
     invocation: Op
     completion: Op
+    home: str | None = None
 
     @property
     def node(self) -> str | None:
@@ -122,7 +124,7 @@ class Traffic:
         parts = [self.series]
         for node in self.serving_nodes:
             expected = outages.cap_rate(self.series.expected, self.select_baseline(node))
-            samples = [attempt.sample for attempt in self.attempts if attempt.node == node]
+            samples = [attempt.sample for attempt in self.attempts if (attempt.node or attempt.home) == node]
             parts.append(replace(self.series, node=node, expected=expected, samples=samples))
         if self.f != "txn":  # conflicts make the rate of a hot key arbitrary
             baselines = group_by_key(self._skip_followers(self.baseline))
@@ -132,7 +134,7 @@ class Traffic:
         return parts
 
 
-def collect_traffic(events: Sequence[Op]) -> list[Traffic]:
+def collect_traffic(events: Sequence[Op], plan: Plan) -> list[Traffic]:
     """Group the reads and the writes of a history by function. One that was never served is left out."""
     groups: dict[tuple[Access, str], list[Attempt]] = defaultdict(list)
     invocations: dict[int | str, Op] = {}
@@ -148,7 +150,9 @@ def collect_traffic(events: Sequence[Op]) -> list[Traffic]:
             if is_final and (op.f in UNDOS or (invocation.node and op.f not in WRITES)):
                 continue  # the final reads also visit followers that never serve
             sample = Sample((invocation.time or 0) / 1e9, (op.time or 0) / 1e9, is_served(op), op.error or "")
-            groups[access, invocation.f].append(Attempt(sample, invocation, op))
+            is_unnamed = op.node is None and op.reason is Reason.TIMEOUT
+            home = plan.find_home_node(op.process) if is_unnamed and isinstance(op.process, int) else None
+            groups[access, invocation.f].append(Attempt(sample, invocation, op, home))
 
     first_fault = min((fault.start_index for fault in fault_windows(fault_events)), default=None)
     traffic = []

@@ -143,10 +143,10 @@ def execute(
     return finished
 
 
-def execute_in_scratch(test: Test, observers: Sequence[Observer] = (), *, record: Detail = "nothing") -> FinishedRun:
+def execute_in_scratch(test: Test, observers: Sequence[Observer] = ()) -> FinishedRun:
     """Like `execute`, for a run that leaves no files. A simulated run gets the default CPU limit."""
     with scratch_directory(in_memory=test.environment.is_simulated) as directory:
-        return execute(test, directory, observers, record=record, cpu_limit_s=choose_limit_s(test.plan))
+        return execute(test, directory, observers, cpu_limit_s=choose_limit_s(test.plan))
 
 
 def check_crashed_run(test: Test, run: Run, failure: Failure, observers: Sequence[Observer] = ()) -> FinishedRun:

@@ -8,7 +8,7 @@ A violation needs evidence that a node has to serve, and a pass needs evidence t
     in the baseline                                                the node is
     it served concurrently with others, and no node has a role     required: an outage can be a violation
     it only failed, and it never served later: a witness           not probed
-    requests failed, and nodes never served concurrently: leaders  not probed
+    some only failed, and none ever served concurrently: leaders   not probed
     otherwise                                                      assumed: an outage makes the run untested
 
 If no node is required, the CLUSTER is. A probe of it tries one node after another.
@@ -101,8 +101,8 @@ class Prober:
     def list_targets(self, traffic: Traffic, all_traffic: Sequence[Traffic]) -> list[str]:
         """List the required and the assumed nodes of a function."""
         test = self._run.test
-        related = [self._pool(each) for each in all_traffic if each.access == traffic.access]
-        failures = Counter(each.node for one in related for each in one.baseline if not each.sample.is_served)
+        baseline = [each for one in all_traffic if one.access == traffic.access for each in self._pool(one).baseline]
+        failures = Counter(each.node for each in baseline if not each.sample.is_served)
         traffic = self._pool(traffic)
         nodes = list(self._run.cluster.client_facing_nodes)
         if traffic.is_shared:
@@ -111,21 +111,15 @@ class Prober:
         elif test.system.only_leader_answers or test.clients.only_leader_answers or len(nodes) == 1:
             assumed = []
         elif test.system.lifecycle.recovery.kind == "set":
-            assumed = nodes if failures.total() < REJECTIONS_MIN else []
+            assumed = nodes if _count_rejections(baseline) < REJECTIONS_MIN else []
         else:  # no probes have extended the baseline, and no limit is claimed
             assumed = nodes if len(_find_serving(traffic.baseline)) > 1 and not failures else []
         return list(dict.fromkeys([*self._list_required(traffic), *(assumed if traffic.periods else ())]))
 
     def _list_required(self, traffic: Traffic) -> list[str]:
-        """If a node only failed, or did so on some key, it has a role, which a failover may give to another node."""
-        requests = [((each.node, str(each.invocation.key)), each.sample) for each in traffic.baseline if each.node]
-        served = {place for place, sample in requests if sample.is_served}
-        rejections = Counter(place for place, _ in requests if place not in served)
-        serving = {node for node, _ in served}
-        has_roles = self._serves_at_leader(traffic.access) or any(
-            node not in serving or times >= REJECTIONS_MIN for (node, _), times in rejections.items()
-        )
-        return [node for node in traffic.serving_nodes if node in self._nodes and not has_roles] or [CLUSTER]
+        """A node with rejections has a role, which a failover may give to another node."""
+        do_nodes_differ = self._serves_at_leader(traffic.access) or _count_rejections(traffic.baseline)
+        return [node for node in traffic.serving_nodes if node in self._nodes and not do_nodes_differ] or [CLUSTER]
 
     def _serves_at_leader(self, access: Access) -> bool:
         test = self._run.test
@@ -259,6 +253,15 @@ class Prober:
         except TimeoutError:
             error = Reason.TIMEOUT
         return op.info(error) if error else op.ok()
+
+
+def _count_rejections(attempts: Sequence[Attempt]) -> int:
+    """Count the failures at nodes that served nothing, and the repeated ones on keys that a node never served."""
+    requests = [((each.node, str(each.invocation.key)), each.sample) for each in attempts if each.node]
+    served = {place for place, sample in requests if sample.is_served}
+    failures = Counter(place for place, _ in requests if place not in served)
+    serving = _find_serving(attempts)
+    return sum(times for (node, _), times in failures.items() if node not in serving or times >= REJECTIONS_MIN)
 
 
 def _find_serving(attempts: Sequence[Attempt]) -> set[str]:

@@ -11,7 +11,6 @@ from splitbrain.harness.planning.test import Test
 from splitbrain.harness.runs.clients_by_node import ClientsByNode
 from splitbrain.harness.runs.unrecorded import UnrecordedClients
 from splitbrain.interfaces.protocols import Client, Cluster
-from splitbrain.plan import Plan
 from splitbrain.randomness.streams import Streams
 
 
@@ -37,7 +36,7 @@ class RunClients:
     def open_for_worker(self, worker: int, process: int, timeout_s: float) -> Client:
         """Open the client of one of the workload's processes."""
         open_at_node = partial(self._open, self._streams, process=process, hops=self._hops, timeout_s=timeout_s)
-        home = find_home_node(self._test.plan, worker)
+        home = self._test.plan.find_home_node(worker)
         if self._hops or self._test.clients.follows_node:  # a session that switches nodes must stay with one client
             return open_at_node(home)
         return ClientsByNode(open_at_node, home)
@@ -51,13 +50,6 @@ class RunClients:
         workload = test.workload.without(find_unsupported_operations(test))
         client = workload.wrap_client(client, test.plan, test.clients.find_value_bytes_max())
         return FreshKeys(client, self.key_prefix) if self.key_prefix else client
-
-
-def find_home_node(plan: Plan, process: int) -> str:
-    """Return the node that the client of a process or a worker connects to first."""
-    nodes = plan.client_facing_nodes()
-    worker = process % plan.concurrency
-    return nodes[worker % len(nodes)]
 
 
 def find_unsupported_operations(test: Test) -> frozenset[str]:

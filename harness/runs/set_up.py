@@ -6,7 +6,6 @@ import asyncio
 import logging
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from functools import partial
 
 from splitbrain.archive.store import LIMITATIONS_FILE, OMITTED_FILE, Run
 from splitbrain.base.errors import PlanError, SetupError
@@ -26,7 +25,7 @@ from splitbrain.harness.runs.driver import clients_burst_at_faults
 from splitbrain.harness.runs.interpreter import Interpreter
 from splitbrain.harness.runs.large_values import list_changes_to_try, measure_large_values
 from splitbrain.harness.runs.observer import Observer
-from splitbrain.harness.runs.run_clients import RunClients, find_home_node, find_unsupported_operations
+from splitbrain.harness.runs.run_clients import RunClients, find_unsupported_operations
 from splitbrain.harness.runs.server_watch import ServerWatch
 from splitbrain.history.holders import Holders
 from splitbrain.history.op import DERIVED_CONDITIONS, NEMESIS, Op
@@ -88,7 +87,7 @@ class SetUp:
         for observer in self.observers:
             observer.on_cluster(cluster)
 
-        holders = Holders(partial(find_home_node, plan))
+        holders = Holders(plan.find_home_node)
         head_start_s = HEAD_START_S if clients_burst_at_faults(self.test, script) else 0.0
         nemesis = FaultNemesis(plan, script.faults, cluster, leaders.cluster_status, holders.node, head_start_s)
         first_leader = (await self.test.cluster_status(cluster)).leader if script.has_triggers else None

@@ -224,6 +224,12 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
         """Return the nodes to which clients send operations. They come first among the nodes."""
         return tuple(node for node, service in self.find_services().items() if service.is_called) or self.node_names()
 
+    def find_home_node(self, process: int) -> str:
+        """Return the node that the client of a process or a worker connects to first."""
+        nodes = self.client_facing_nodes()
+        worker = process % self.concurrency
+        return nodes[worker % len(nodes)]
+
     def fault_targets(self) -> tuple[str, ...]:
         """Return the nodes that faults apply to, unless a target names others."""
         return tuple(node for node, service in self.find_services().items() if service.is_hit) or self.node_names()

@@ -12,7 +12,7 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager
 from pathlib import Path
 from typing import Final
 
@@ -22,6 +22,7 @@ from splitbrain.base.workers import open_pool
 from splitbrain.checkers.core.watching import Watcher, follow_file
 from splitbrain.harness.planning.plan_guarantees import find_guaranteed
 from splitbrain.harness.planning.test import Test
+from splitbrain.harness.runs.background import run_in_background
 from splitbrain.harness.runs.monitors.monitor import Monitor
 from splitbrain.history.op import Op
 from splitbrain.plan import Plan
@@ -69,13 +70,8 @@ class StopAtViolation(Monitor):
 class StopAtCrash(Monitor):
     """Ends the main phase soon after a crash that is a violation. Hunts on real clusters add it, to save time."""
 
-    @asynccontextmanager
-    async def during_main(self) -> AsyncIterator[None]:
-        polling = asyncio.create_task(self._poll(), name="watch exits")
-        try:
-            yield
-        finally:
-            polling.cancel()
+    def during_main(self) -> AbstractAsyncContextManager[object]:
+        return run_in_background(self._poll(), name="watch exits")
 
     async def _poll(self) -> None:
         server_exit = None

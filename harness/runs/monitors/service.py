@@ -34,6 +34,7 @@ INTERVAL_S_MAX: Final = 0.25
 TRIAL_S: Final = 30.0
 """If the probes of a confirmation are still undecided after this time, the sign of their score counts."""
 KEYS_MAX: Final = 20
+NODE_KEYS_MAX: Final = 5
 
 
 class ServiceMonitor(Monitor):
@@ -77,7 +78,7 @@ class ServiceMonitor(Monitor):
         """End the baseline, and return the whole workload."""
         if not self._is_confirming:
             self._is_confirming = True
-            self._traffic = collect_traffic(self.run.recorder.events)
+            self._traffic = collect_traffic(self.run.recorder.events, self.run.test.plan)
             written = [attempt.invocation.value for each in self._traffic for attempt in each.attempts]
             self.prober.reset(_find_largest_number(written) + 1)  # a server may reject much larger numbers
         return self._traffic
@@ -130,10 +131,10 @@ class ServiceMonitor(Monitor):
                 await asyncio.gather(probe, asyncio.sleep(interval_s))
 
         await asyncio.gather(*map(measure_baseline, nodes))
-        while not self._is_due():  # noqa: ASYNC110 - it is a time
+        while not self._is_due():  # noqa: ASYNC110 - it waits for a deadline
             await asyncio.sleep(INTERVAL_S_MIN)
         example = self._examples[access]
-        all_traffic = collect_traffic(self.run.recorder.events)
+        all_traffic = collect_traffic(self.run.recorder.events, self.run.test.plan)
         [traffic] = [each for each in all_traffic if (each.access, each.f) == (access, example.f)]
 
         async def follow(target: str) -> None:
@@ -183,16 +184,16 @@ class _Confirmation(Probe):
             self._pending.setdefault(trial.series.node, []).append(trial)
 
     def _plan_key_trials(self, traffic: Traffic, node: str) -> list[_Trial]:
-        """Choose the keys that failed after the last fault and, for writes to the CLUSTER, those unused since."""
+        """Choose the keys that failed after the last fault and, for writes, those unused since."""
         served = group_by_key([attempt for attempt in traffic.attempts if attempt.sample.is_served])
         if all(len(attempts) == 1 for attempts in served.values()):
             return []  # the service may not allow a second write
         is_cluster_write = node == CLUSTER and traffic.access == "writes"
         if not is_cluster_write and not all(sample.is_served for sample in traffic.select_baseline(node)):
             return []  # it may hold only some of the keys
-        by_key = group_by_key([attempt for attempt in traffic.attempts if node in (CLUSTER, attempt.node)])
+        by_key = group_by_key([each for each in traffic.attempts if node in (CLUSTER, each.node, each.home)])
         never_served = (group_by_key(traffic.baseline) if is_cluster_write else by_key).keys() - served.keys()
-        checks_unused = is_cluster_write and traffic.f not in CONDITIONAL
+        checks_unused = traffic.access == "writes" and traffic.f not in CONDITIONAL
         failures = Counter[str]()
         for key, attempts in reversed(by_key.items()):
             last = attempts[-1].sample
@@ -201,7 +202,7 @@ class _Confirmation(Probe):
                 failures[key] = sum(1 for _ in takewhile(lambda each: not each.sample.is_served, reversed(attempts)))
         return [
             _Trial(traffic, by_key[key][-1].invocation, self._prober.begin_series(traffic, node, key=key))
-            for key, _ in failures.most_common(KEYS_MAX)
+            for key, _ in failures.most_common(KEYS_MAX if node == CLUSTER else NODE_KEYS_MAX)
         ]
 
     def list_nodes(self) -> Sequence[str]:

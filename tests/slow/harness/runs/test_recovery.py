@@ -634,3 +634,9 @@ def test_probes_that_hang_until_the_next_fault_do_not_pass(tmp_path, serving, op
 def test_a_node_is_not_blamed_for_keys_that_it_never_held(tmp_path, seed):
     service = Service(lambda op, node, s: node == NODES[int(op.key[1:]) % 3] and "moved", Lifecycle(recover_s=2))
     assert not blamed(run_service(service, tmp_path, seed=seed, after_s=10))
+
+
+@pytest.mark.parametrize(("error", "after_s"), [(HANGS, 30), ("read-only", 0)])
+def test_each_node_must_accept_writes_to_existing_keys(tmp_path, error, after_s):
+    service = Service(lambda op, node, s: node == "n3" and op.f in WRITES and len(op.key) < 6 and s > 0 and error)
+    assert run_service(service, tmp_path, after_s=after_s).result.outcome == "untested"
