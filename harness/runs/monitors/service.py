@@ -135,7 +135,9 @@ class ServiceMonitor(Monitor):
             await asyncio.sleep(INTERVAL_S_MIN)
         example = self._examples[access]
         all_traffic = collect_traffic(self.run.recorder.events, self.run.test.plan)
-        [traffic] = [each for each in all_traffic if (each.access, each.f) == (access, example.f)]
+        traffic = next((each for each in all_traffic if (each.access, each.f) == (access, example.f)), None)
+        if traffic is None:
+            return  # only a final read has succeeded
 
         async def follow(target: str) -> None:
             series = prober.begin_series(traffic, target, interval_s=interval_s)

@@ -141,7 +141,7 @@ def test_no_generated_service_gets_a_wrong_verdict(tmp_path, generator, seeds, v
     grades = {case: grade(case, run_case(case, tmp_path / str(case.seed))) for case in cases}
     counts = Counter(grades.values())
     print(dict(counts))
-    assert [case for case in cases if grades[case] == "wrong"] == []
+    assert [case for case in cases if grades[case] in ("wrong", "harness")] == []
     assert counts["right"] + counts["below the resolution"] >= verdict_share * len(cases)
 
 
