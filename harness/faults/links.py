@@ -3,7 +3,8 @@
 A fault affects both directions of every link between its targets and the other nodes. The evidence comes from round
 trips before, during and after the fault: delay and limited bandwidth raise the median, and loss leaves probes
 unanswered. Bursts of numbered probes reveal duplicates and reordering. A clogged link lets no probe through until it is
-released.
+released. On real nodes, waiting for that silence takes longer than a clog in a scenario lasts. There the evidence is
+the number of the servers' packets that were held (`encounters.py`).
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from typing import Final, Protocol, runtime_checkable
 from msgspec.structs import asdict
 
 from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, NotNow, sample_log_uniform
-from splitbrain.interfaces.protocols import ClogsLinks, Link, LinkShape, Net, ShapesLinks
+from splitbrain.interfaces.protocols import ClogsLinks, Link, LinkShape, Net, ReadsFilters, ShapesLinks
 from splitbrain.verdicts.fault_facts import Verbs
 
 RoundTrips = Sequence[float | None]
@@ -201,22 +202,34 @@ class Clog:
         self._nodes = context.cluster.nodes
         self._random = context.random
         self._net = context.interface(ClogsLinks)
+        self._is_probed = not (context.planned.scenario and isinstance(context.cluster.net, ReadsFilters))
         self._probed_links: Sequence[Link] = ()
 
     async def inject(self, nodes: Nodes) -> Evidence:
         await self._choose_probed_links(nodes)
         await self._net.clog(links_of(nodes, self._nodes))
-        passed = await self._probe()
-        return Evidence(f"{len(passed)} links probed, {sum(passed)} pass", proven=not any(passed))
+        return await self._verify_held()
 
     async def heal(self, nodes: Nodes) -> Evidence:
         await self._net.clog(())
-        passed = await self._probe()
-        return Evidence(f"{len(passed)} links probed, {sum(passed)} pass again", proven=all(passed))
+        return await self._verify_released()
 
     async def _choose_probed_links(self, nodes: Nodes) -> None:
-        open_links = await find_open_links(self._net, links_of(nodes, self._nodes))
-        self._probed_links = open_links[: 2 * PROBED_LINKS]  # each in both directions
+        if self._is_probed:
+            open_links = await find_open_links(self._net, links_of(nodes, self._nodes))
+            self._probed_links = open_links[: 2 * PROBED_LINKS]  # each in both directions
+
+    async def _verify_held(self, detail: str = "") -> Evidence:
+        if not self._is_probed:
+            return Evidence("the packet queues hold the links", proven=True, detail=detail)
+        passed = await self._probe()
+        return Evidence(f"{len(passed)} links probed, {sum(passed)} pass", proven=not any(passed), detail=detail)
+
+    async def _verify_released(self, prefix: str = "") -> Evidence:
+        if not self._is_probed:
+            return Evidence(f"{prefix}the packet queues pass the links again", proven=True)
+        passed = await self._probe()
+        return Evidence(f"{prefix}{len(passed)} links probed, {sum(passed)} pass again", proven=all(passed))
 
     async def _probe(self) -> list[bool]:
         return await asyncio.gather(*(any_probe_arrives(self._net, link) for link in self._probed_links))
@@ -232,16 +245,12 @@ class Swizzle(Clog):
         order = self._random.sample(list(nodes), len(nodes))
         await self._choose_probed_links(nodes)
         await self._clog_in_steps([order[: count + 1] for count in range(len(order))])
-        passed = await self._probe()
-        text = f"{len(passed)} links probed, {sum(passed)} pass"
-        return Evidence(text, proven=not any(passed), detail=", ".join(order))
+        return await self._verify_held(", ".join(order))
 
     async def heal(self, nodes: Nodes) -> Evidence:
         order = self._random.sample(list(nodes), len(nodes))
         await self._clog_in_steps([order[count + 1 :] for count in range(len(order))])
-        passed = await self._probe()
-        text = f"released {', '.join(order)}; {len(passed)} links probed, {sum(passed)} pass"
-        return Evidence(text, proven=all(passed))
+        return await self._verify_released(f"released {', '.join(order)}; ")
 
     async def _clog_in_steps(self, steps: Sequence[Nodes]) -> None:
         """At each step, exactly the links of that step's nodes are clogged."""

@@ -21,6 +21,7 @@ import subprocess
 import sys
 from collections.abc import Sequence
 from concurrent.futures import Executor
+from contextlib import suppress
 from functools import partial
 from ipaddress import IPv4Network
 from pathlib import Path
@@ -32,8 +33,9 @@ from splitbrain.base.errors import InfrastructureError
 from splitbrain.base.undo_log import UndoEntry, UndoLog
 from splitbrain.harness.environments.completed_command import CompletedCommand
 from splitbrain.harness.environments.linux.control import Control, ThreadedRemote
-from splitbrain.harness.environments.linux.node_image import CHAIN, PROBE_PORT, PYTHON
+from splitbrain.harness.environments.linux.node_image import CHAIN, CONFIGURE_LINKS, PROBE_PORT, PYTHON
 from splitbrain.harness.environments.linux.node_image import DIRECTORY as NODE_DIRECTORY
+from splitbrain.harness.environments.linux.node_image.link_queue import send_request
 
 CHAINS: Final = {"filter": "INPUT", "raw": "PREROUTING"}
 """Tables of the packet filter that have our chain, and where it is called from."""
@@ -248,6 +250,9 @@ def make_control(namespaces: NodeNamespaces, threads: Executor) -> Control:
             command[0] = sys.executable  # the one on the PATH may be a slow wrapper, such as pyenv's
         for old, new in paths.items():
             command = [word.replace(old, new) for word in command]
+        if tuple(arguments) == CONFIGURE_LINKS:
+            with suppress(OSError):  # the command is needed only to start the daemon, and takes 0.1 s
+                return CompletedCommand(status=0, output=send_request(command[-1], stdin).decode(), errors="")
         namespaces.enter(node)
         result = commands.run(command, stdin=stdin, timeout_s=timeout_s)
         return CompletedCommand(

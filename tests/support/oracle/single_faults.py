@@ -23,13 +23,15 @@ class SingleFaults(FaultNemesis):
 
         super().__init__(plan, (), cluster, cluster_status)
 
-    async def do(self, f: str) -> Op:
+    async def do(self, f: str, scenario: str = "") -> Op:
         """Run an operation such as "start-kill" or "stop-kill", and return its completion."""
         verb, kind = f.split("-", 1)
         if verb == "start":
             draw = len(self._faults) + 1
             index = self.add(
-                PlannedFault(kind=kind, target=self._plan.target, partition=self._plan.partition, draw=draw)
+                PlannedFault(
+                    kind=kind, target=self._plan.target, partition=self._plan.partition, draw=draw, scenario=scenario
+                )
             )
         else:
             index = self._find_latest_active(kind)

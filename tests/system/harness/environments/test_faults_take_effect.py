@@ -306,7 +306,13 @@ def test_a_fault_that_is_verified_in_a_container_affects_its_server(beating: Up,
     check_felt(beating, kind)
 
 
-def check_felt(beating: Up, kind: str) -> None:
+@on(DOCKER, LOCAL)
+@pytest.mark.parametrize("kind", ["clog", "swizzle"])
+def test_a_clog_in_a_scenario_is_verified_by_the_packets_that_it_held(beating: Up, kind: str) -> None:
+    check_felt(beating, kind, scenario=f"{kind}#1")
+
+
+def check_felt(beating: Up, kind: str, scenario: str = "") -> None:
     """Inject a fault into n2, and query the servers while it is active and afterwards."""
 
     async def no_leader() -> None:
@@ -315,10 +321,13 @@ def check_felt(beating: Up, kind: str) -> None:
     assert eventually(lambda: not is_felt(beating, time.monotonic()))
     began = time.monotonic()
     nemesis = SingleFaults(Plan(nemesis=(kind,), nodes=3, target="n2"), beating.cluster, no_leader)
-    start = beating.do(nemesis.do(f"start-{kind}"))
+    start = beating.do(nemesis.do(f"start-{kind}", scenario))
     assert start.value["proven"], start
     assert eventually(lambda: is_felt(beating, began)), start
     stop = beating.do(nemesis.do(f"stop-{kind}"))
+    if scenario:
+        assert "probed" not in start.value["evidence"]
+        assert stop.value["reached"], stop
     assert stop.value["proven"], stop
     assert eventually(lambda: not is_felt(beating, time.monotonic()))
 
