@@ -30,6 +30,7 @@ from splitbrain.interfaces.protocols import Cluster, Files, ObservesNodes
 from splitbrain.plan.script import (
     FILE_SYSCALLS,
     SERVING,
+    START,
     FileOperation,
     PlannedFault,
     Trigger,
@@ -45,6 +46,8 @@ HOLD_IN_PHASE_S: Final = 2.0
 GATHER_S: Final = 0.3
 """Before all nodes crash, the first waits this long for the others to reach the same call. Otherwise they would repair
 the data that it loses."""
+GATHER_AT_START_S: Final = 1.0
+"""The same while all nodes start. They make the same calls then, but no message keeps them in step."""
 REST_S: Final = 0.25
 """After a crash, the next one waits until the cluster has acknowledged writes for this long."""
 REST_S_MAX: Final = 5.0
@@ -305,10 +308,12 @@ class CrashPoints:
                 point.armed_ns = self._ns_from_now(HOLD_S)
 
     async def _wait_for_other_nodes(self, point: CrashPoint) -> None:
-        """If the fault affects all nodes at once, give the others up to GATHER_S to reach the same call."""
-        if not point.targets_all or point.trigger.node or point.trigger.delay_s or point.needs_cause:
+        """If the fault affects all nodes at once, give the others some time to reach the same call."""
+        if not point.targets_all or point.trigger.node or point.trigger.delay_s:
             return
-        end_ns = self._ns_from_now(GATHER_S)
+        if point.needs_cause and any(self._phases.find(node) != START for node in self._nodes):
+            return  # the others are not doing the same work
+        end_ns = self._ns_from_now(GATHER_AT_START_S if point.needs_cause else GATHER_S)
         while self._is_armed(point) and self._now_ns() < end_ns:
             if len(point.held) >= len(self._nodes):
                 return

@@ -163,7 +163,10 @@ class Trials:
             return weights
         may_damage_all = self._choice.crash and not self._subject.test.environment.attaches
         # Unlike an outage, damage matters as much on followers as on the leader.
-        return {target: 1.0 for target in weights if may_damage_all or target in NODE_TARGETS}
+        weights = {target: 1.0 for target in weights if may_damage_all or target in NODE_TARGETS}
+        if may_damage_all and not self._subject.is_simulated:
+            weights["all"] = len(weights)  # a healthy replica would repair the damage, and real trials are few
+        return weights
 
     def _weigh_durations(self, kind: FaultKind, target: str) -> dict[str, float]:
         durations = [SHORT, MEDIUM]

@@ -121,6 +121,19 @@ def test_before_all_nodes_crash_the_first_waits_briefly_for_the_others(second_s,
     assert run_with_nemesis(nemesis, [of_all])[0] == (fired_s, TRIGGERED, "n1")
 
 
+@pytest.mark.parametrize(("starting", "fired_s"), [(["n1"], 1.0), (["n1", "n2"], 1.2)], ids=str)
+def test_nodes_that_start_together_crash_at_the_same_call(starting, fired_s):
+    async def nemesis(points, files):
+        files.absent = {"n2"}
+        await points._phases.enter(starting, "start")
+        await asyncio.sleep(1.2)
+        files.absent = set()
+        await asyncio.sleep(0.1)
+
+    of_all = PlannedFault(kind="kill", at_s=1.0, target="all", after=Trigger("rename", phase="start"))
+    assert run_with_nemesis(nemesis, [of_all])[0] == (fired_s, TRIGGERED, "n1")
+
+
 def test_the_next_crash_waits_for_the_audit_of_the_last_one_and_for_no_later_audit():
     async def nemesis(points, files):
         await asyncio.sleep(1.1)
