@@ -42,6 +42,7 @@ VERDICTS = (0, 1, 2)
 """The exit codes of splitbrain that come with a result."""
 KEPT = "Saved in "
 """The prefix of the line that a hunt prints for a new finding."""
+FUNNEL = "funnel"
 RELEASED_MODES = ("released-plans", "released-hunt")
 Named = TypeVar("Named", "Subject", ReleasedBug)
 INTERRUPTED = threading.Event()
@@ -85,6 +86,9 @@ class Result:
             return f"ERROR, see {self.log}"
         if self.is_violation:
             return "found"
+        triggered = self.log.parent / FUNNEL / "triggered.txt"
+        if triggered.exists():
+            return f"{self.document['outcome']}, but triggered in {len(triggered.read_text().splitlines())} processes"
         return self.document["outcome"]
 
 
@@ -131,10 +135,11 @@ def build(subjects: Sequence[Subject]) -> None:
             sys.exit(f"This failed: {shlex.join(command)}")
 
 
-def format_system(subject: Subject, *, may_choose: bool) -> list[str]:
+def format_system(subject: Subject, funnel: Path, *, may_choose: bool) -> list[str]:
     """Return the options that describe a subject: a server, a client, and what they guarantee.
 
-    With `may_choose`, the options leave settings and faults for a hunt to choose from.
+    With `may_choose`, the options leave settings and faults for a hunt to choose from. `funnel` is the directory in
+    which the store records that its bug was triggered.
     """
     if subject.uses_sqlite:
         program = shlex.join([sys.executable, f"{HERE}/sqlite_store/server.py"])
@@ -155,7 +160,7 @@ def format_system(subject: Subject, *, may_choose: bool) -> list[str]:
         return options
     switches = f"--reads {subject.reads}"
     if not subject.is_correct:
-        switches += f" --mistake {subject.name}"
+        switches += f" --mistake {subject.name} --funnel {shlex.quote(str(funnel))}"
     data = "--data {data} " if subject.has_disk else ""
     options = ["--server", f"{RAFTSTORE} serve {switches} {data}{{node}} {{peers}}"]
     options += ["--client", f"{RAFTSTORE} client {switches}"]
@@ -175,7 +180,10 @@ def call_splitbrain(
     directory = options.store / subject.name
     directory.mkdir(parents=True, exist_ok=True)
     log = directory / f"{words[0]}.log"
-    command = [*shlex.split(options.splitbrain), *words, *format_system(subject, may_choose=words[0] == "hunt")]
+    funnel = directory.resolve() / FUNNEL
+    shutil.rmtree(funnel, ignore_errors=True)
+    funnel.mkdir()
+    command = [*shlex.split(options.splitbrain), *words, *format_system(subject, funnel, may_choose=words[0] == "hunt")]
     command += ["--seed", str(options.seed), "--store", str(directory), "--json"]
     with log.open("w", buffering=1) as output, tempfile.TemporaryFile("w+") as answer:
         print(shlex.join(command), file=output)

@@ -120,6 +120,7 @@ func (c *client) ask(op operation) answer {
 	result := call(c.addresses[node], op.request, time.Now().Add(timeout))
 	c.token = max(c.token, result.Token)
 	if *mistake == tokenForgotten && result.Error == unreachable {
+		markIf(c.token > 0)
 		c.token = 0
 	}
 	if result.Type == "info" && op.F == "read" {

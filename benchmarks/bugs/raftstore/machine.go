@@ -103,6 +103,7 @@ func (m *machine) Apply(entry *raft.Log) any {
 	m.mutex.Lock()
 	defer m.mutex.Unlock()
 	if *mistake == indexSavedFirst && entry.Index <= m.storage.appliedAtStart {
+		markIf(true)
 		return reply{Type: "info", Error: "already-applied"}
 	}
 	m.state.Index = entry.Index
@@ -134,10 +135,12 @@ func (m *machine) Restore(source io.ReadCloser) error {
 	m.mutex.Lock()
 	defer m.mutex.Unlock()
 	if *mistake == snapshotSkipped && m.isRunning {
+		markIf(true)
 		return nil
 	}
 	if *mistake == snapshotMerged {
 		maps.Copy(m.state.Values, restored.Values)
+		markIf(len(m.state.Values) > len(restored.Values))
 		restored.Values = m.state.Values
 	}
 	m.state = restored
@@ -152,6 +155,7 @@ type snapshot struct {
 func (s snapshot) Persist(sink raft.SnapshotSink) error {
 	s.machine.mutex.Lock()
 	content := encode(s.state)
+	markIf(*mistake == liveSnapshot && s.machine.state.Index > s.state.Index)
 	s.machine.mutex.Unlock()
 	if *mistake == indexSavedFirst {
 		s.machine.storage.replace(appliedFile, encode(s.state.Index))

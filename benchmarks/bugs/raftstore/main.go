@@ -52,6 +52,7 @@ var mistakes = []string{
 
 var (
 	mistake = flag.String("mistake", "", "the mistake to switch on; none by default")
+	funnel  = flag.String("funnel", "", "a directory in which to record that the mistake was triggered")
 	reads   = flag.String("reads", "linearizable", "what reads promise: linearizable or session")
 	data    = flag.String("data", "", "the data directory; without it, data is kept only in memory")
 	offered = flag.String("operations", "read,write,cas,delete,txn,large-value", "the operations that the client offers")

@@ -122,6 +122,7 @@ func (s *server) readInSession(req request, deadline time.Time) reply {
 			reached = max(reached, s.lastIndexAtStart)
 		}
 		if reached >= req.Token {
+			markIf(result.Token < req.Token)
 			return result
 		}
 		time.Sleep(pollInterval)
@@ -135,6 +136,7 @@ func (s *server) route(req request, deadline time.Time) reply {
 	wasSent := false
 	for {
 		if s.trustsItself() && req.isReadOnly() {
+			markIf(s.raft.State() != raft.Leader)
 			return s.machine.read(req)
 		}
 		result := reply{Type: "fail", Error: "no-leader"}
@@ -148,6 +150,7 @@ func (s *server) route(req request, deadline time.Time) reply {
 		if *mistake == blindRetry && result.Type == "info" {
 			mayRetry = true
 			wasSent = true
+			markIf(!req.isReadOnly())
 		}
 		if !mayRetry || time.Until(deadline) < 2*pollInterval {
 			if wasSent && result.Type == "fail" {
@@ -164,6 +167,9 @@ const leadershipLost = "leadership-lost"
 // lead carries out a request if this node leads. Reads go through the log like writes, so no clock matters.
 func (s *server) lead(req request) reply {
 	if req.isReadOnly() && s.mayReadLocally() {
+		s.mutex.Lock()
+		markIf(s.appliedTerm < s.raft.CurrentTerm())
+		s.mutex.Unlock()
 		return s.machine.read(req)
 	}
 	began := time.Now()
@@ -181,8 +187,10 @@ func (s *server) lead(req request) reply {
 		return reply{Type: "fail", Error: "not-leader"}
 	// From here on the command is in our log, and the next leader may or may not commit it.
 	case *mistake == ackByPosition && req.F == "write" && s.reaches(future.Index()):
+		markIf(true)
 		return reply{Type: "ok"}
 	case *mistake == unknownAsFailure:
+		markIf(!req.isReadOnly())
 		return reply{Type: "fail", Error: leadershipLost}
 	}
 	return reply{Type: "info", Error: leadershipLost}

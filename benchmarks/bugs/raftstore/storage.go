@@ -61,6 +61,9 @@ func openStorage(directory string, members raft.Configuration) *storage {
 		first := raft.Log{Index: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(members)}
 		must(s.InmemStore.StoreLog(&first))
 	}
+	last, _ := s.LastIndex()
+	checkRecovered(last)
+	markIf(*mistake == termNotSaved && last > 1)
 	// After a kill, some of what we have read may be only in the page cache. This syncs the log and the directory.
 	s.rewriteLog()
 	if *mistake == loneNodeSavesLate && len(members.Servers) == 1 {
@@ -129,6 +132,7 @@ func (s *storage) loadLog() {
 		if err != nil && *mistake != tornTailFatal {
 			return // a torn write, which was never acknowledged
 		}
+		markIf(err != nil)
 		must(err)
 		must(s.InmemStore.StoreLog(&entry))
 	}
@@ -139,6 +143,7 @@ func (s *storage) StoreLog(entry *raft.Log) error {
 }
 
 func (s *storage) StoreLogs(entries []*raft.Log) error {
+	defer rememberDurable(entries[len(entries)-1].Index)
 	if s.unsaved != nil {
 		s.unsaved <- encodeEntries(entries)
 		return s.InmemStore.StoreLogs(entries)
@@ -160,6 +165,7 @@ func (s *storage) appendToLog(lines []byte) {
 	if *mistake != writeErrorIgnored {
 		must(err)
 	}
+	markIf(err != nil)
 }
 
 func (s *storage) saveInBackground() {
@@ -191,6 +197,7 @@ func (s *storage) rewriteLog() {
 			entries = append(entries, &entry)
 		}
 	}
+	rememberDurable(last)
 	s.replace(logFile, encodeEntries(entries))
 	if s.log != nil {
 		must(s.log.Close())
@@ -267,6 +274,7 @@ func (s *storage) loadSnapshot(members raft.Configuration) {
 	must(err)
 	for _, file := range files {
 		if *mistake == emptyFileFatal && file.Name() != logFile && len(s.readFile(file.Name())) == 0 {
+			markIf(true)
 			must(fmt.Errorf("%s: %w", file.Name(), io.ErrUnexpectedEOF))
 		}
 		meta := raft.SnapshotMeta{Version: 1, ID: file.Name(), Configuration: members, ConfigurationIndex: 1}
@@ -276,6 +284,7 @@ func (s *storage) loadSnapshot(members raft.Configuration) {
 		}
 		if s.snapshot == nil || meta.Index > s.snapshot.Index {
 			s.snapshotData = s.readFile(file.Name())
+			markIf(*mistake == snapshotNotSynced && !json.Valid(s.snapshotData))
 			meta.Size = int64(len(s.snapshotData))
 			s.snapshot = &meta
 		}

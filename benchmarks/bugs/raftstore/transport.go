@@ -125,6 +125,7 @@ func (t transport) RequestVote(
 ) error {
 	sent := *req
 	if *mistake == voteIgnoresLog {
+		markIf(sent.LastLogIndex > 1)
 		sent.LastLogTerm = sent.Term
 	}
 	return t.NetworkTransport.RequestVote(id, peer, &sent, response)
