@@ -39,7 +39,8 @@ EXCHANGES_MAX: Final = 3
 """How many of an operation's requests the history keeps."""
 EMPTY_PAGES_MAX: Final = 10
 """A service that filters may return empty pages before further elements. So after this many, the read fails."""
-PAGINATED: Final = "paginated"
+PAGINATED: Final = Reason.CLIENT.with_message("paginated")
+"""A read that gives up on the pages shows no outage of the service."""
 ETAG_ATTEMPTS: Final = 3
 UNWRITTEN: Final = ""
 """The key of an object that stays empty. It is read in place of those that no write has created yet."""

@@ -265,3 +265,18 @@ def test_pages_that_are_undeclared_skipped_or_out_of_order_are_rejected(tmp_path
     monkeypatch.setattr(http_trial, "TRIAL_S", 60.0)
     assert run(CursorPages(is_broken=False), LIST | mistake, tmp_path) == 255
     assert advice in capsys.readouterr().out
+
+
+def test_a_read_fails_if_too_many_empty_pages_hide_the_rest_of_its_list(tmp_path):
+    class FilteredPages(CursorPages):
+        has_given_up = False
+
+        def respond(self, request):
+            cursor = request.query.get("from", "")
+            if cursor.lstrip("0") == "3" and not self.has_given_up:
+                self.has_given_up = len(cursor) == 10
+                return 200, {"items": [], "next": f"0{cursor}"}
+            return super().respond(request)
+
+    assert run(FilteredPages(is_broken=False), FilteredPages.plan, tmp_path) in (0, 2)
+    assert {op.reason for op in read_events(tmp_path) if "empty pages" in (op.error or "")} == {"client"}
