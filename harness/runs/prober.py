@@ -29,7 +29,7 @@ from msgspec.structs import replace
 from splitbrain.base.blocking_calls import call_detached
 from splitbrain.harness.health import outages
 from splitbrain.harness.health.recorded_run import LEADER_READS
-from splitbrain.harness.health.traffic import Attempt, Traffic
+from splitbrain.harness.health.traffic import Attempt, Traffic, group_by_key
 from splitbrain.harness.runs.controls import Controls
 from splitbrain.history.functions import FUNCTIONS, READING_MICRO_OPS, Access, is_served
 from splitbrain.history.op import Op
@@ -132,7 +132,7 @@ class Prober:
         pooled = self._pool(traffic)
         is_assumed = node not in (CLUSTER, *self._list_required(pooled))
         if key and node != CLUSTER:  # it may never have held that key
-            is_assumed |= node not in _find_serving([each for each in traffic.attempts if each.invocation.key == key])
+            is_assumed |= node not in _find_serving(group_by_key(traffic.attempts).get(key, []))
         expected = max(pooled.estimate_rate(node), own.estimate_rate(node) if own.baseline else 0.0)
         expected = max(outages.cap_rate(expected, own.select_baseline(each)) for each in self._resolve(node))
         series = Series(

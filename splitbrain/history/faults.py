@@ -172,6 +172,8 @@ def fault_windows(events: Iterable[Op], kinds: Mapping[str, FaultFacts] = NO_KIN
     for op in events:
         if op.process == NEMESIS and isinstance(op.f, str):
             builder.add(op)
+    if not kinds:
+        return list(builder.windows.values())
     return [replace(window, stored_facts=kinds.get(window.kind)) for window in builder.windows.values()]
 
 

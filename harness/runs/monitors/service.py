@@ -25,7 +25,7 @@ from splitbrain.harness.runs.monitors.monitor import Monitor
 from splitbrain.harness.runs.probe_loop import InconclusiveProbeError, Probe
 from splitbrain.harness.runs.prober import CONDITIONAL, REJECTIONS_MIN, Prober, is_conditional
 from splitbrain.history.functions import ACCESSES, FUNCTIONS, UNDOS, Access, find_access
-from splitbrain.history.op import NEMESIS, Op
+from splitbrain.history.op import LEADER_SEEN, NEMESIS, Op
 from splitbrain.history.servers import CLUSTER, Series, to_event
 
 INTERVAL_S_MIN: Final = 0.1
@@ -34,7 +34,8 @@ INTERVAL_S_MAX: Final = 0.25
 TRIAL_S: Final = 30.0
 """If the probes of a confirmation are still undecided after this time, the sign of their score counts."""
 KEYS_MAX: Final = 20
-NODE_KEYS_MAX: Final = 5
+UNUSED_NODE_KEYS_MAX: Final = 5
+"""At a single node, fewer of the keys that have not failed are retried."""
 
 
 class ServiceMonitor(Monitor):
@@ -86,6 +87,8 @@ class ServiceMonitor(Monitor):
     def _on_event(self, event: Op) -> None:
         if event.process == NEMESIS:
             self._fault_events.append(event)
+            if event.f == LEADER_SEEN or (event.stops and event.type == "invoke"):
+                return
             periods = list_healed_periods(self._fault_events)
             self._healed_s = periods[-1].start_s if periods else None
         elif event.type == "invoke":
@@ -204,7 +207,8 @@ class _Confirmation(Probe):
                 failures[key] = sum(1 for _ in takewhile(lambda each: not each.sample.is_served, reversed(attempts)))
         return [
             _Trial(traffic, by_key[key][-1].invocation, self._prober.begin_series(traffic, node, key=key))
-            for key, _ in failures.most_common(KEYS_MAX if node == CLUSTER else NODE_KEYS_MAX)
+            for rank, (key, failed) in enumerate(failures.most_common(KEYS_MAX))
+            if failed or node == CLUSTER or rank < UNUSED_NODE_KEYS_MAX
         ]
 
     def list_nodes(self) -> Sequence[str]:
