@@ -249,7 +249,7 @@ class SupervisedNode(ABC):
             for program in self.programs.values():
                 await self._notice_exit(program)
 
-    def find_full_disk(self) -> str:
+    def find_host_failure(self) -> str:
         """Return an error message if the node's disk on this machine is full, or was at an earlier call; else ""."""
         for directory in self.host_directories:
             with suppress(OSError):
@@ -326,8 +326,8 @@ class SupervisedNode(ABC):
     async def _start_programs(self, programs: Sequence[SupervisedProgram]) -> None:
         if not programs:
             return
-        if full_disk := self.find_full_disk():  # its data may be damaged, which would cause a false positive
-            raise InfrastructureError(full_disk)
+        if failure := self.find_host_failure():  # its data may be damaged, which would cause a false positive
+            raise InfrastructureError(failure)
         self.has_data = await self._find_data()
         starts = await self._collect_starts()
         files: dict[str, str | bytes | Path] = {}
@@ -463,7 +463,7 @@ class SupervisedNode(ABC):
                 reason=find_exit_reason(program_exit.log, program_exit.code),
                 out_of_memory=program_exit.out_of_memory,
                 is_normal=self._is_declared_normal(program_exit) or is_expected,
-                has_bad_disk=bool(self.find_full_disk()),
+                has_bad_disk=bool(self.find_host_failure()),
                 was_stopping=was_stopping,
                 started_s=program.launched_s,
                 noticed_s=asyncio.get_running_loop().time(),
@@ -643,8 +643,8 @@ class SupervisedCluster(Cluster, Generic[NodeType]):
         self.by_name[node].clock_environment = {}
         return was_preloaded
 
-    def find_full_disk(self) -> str:
+    def find_host_failure(self) -> str:
         for node in self.by_name.values():
-            if message := node.find_full_disk():
+            if message := node.find_host_failure():
                 return message
         return ""

@@ -29,7 +29,7 @@ from splitbrain.harness.runs.monitors.monitor import Monitor
 from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.probe_loop import Phase, Recovery
 from splitbrain.harness.runs.probes import PROBES
-from splitbrain.harness.runs.provisioning import collect_logs, provision, reporting_full_disk
+from splitbrain.harness.runs.provisioning import collect_logs, provision, reporting_host_failure
 from splitbrain.harness.runs.set_up import SetUp
 from splitbrain.history.op import ENDED_EARLY, FINAL_READS, INTERRUPTED, NEMESIS, Op
 from splitbrain.interfaces.environment_kind import Environment
@@ -121,7 +121,7 @@ class Controller:
         self._enter_phase("provision")
         async with provision(self.test, self.environment, self.directory.run_id) as cluster:
             try:
-                with reporting_full_disk(cluster):
+                with reporting_host_failure(cluster):
                     yield cluster
             finally:
                 await self.test.close_clients()

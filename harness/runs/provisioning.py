@@ -50,16 +50,15 @@ async def collect_logs(test: Test, cluster: Cluster, directory: Run, timeout_s: 
 
 
 @contextmanager
-def reporting_full_disk(cluster: Cluster) -> Iterator[None]:
-    """Raise InfrastructureError if the host's disk filled up during the block. That replaces any other error."""
+def reporting_host_failure(cluster: Cluster) -> Iterator[None]:
+    """Raise InfrastructureError if the host failed meanwhile, as with a full disk. That replaces any other error."""
     try:
         yield
     except Exception:
-        if not cluster.find_full_disk():
+        if not cluster.find_host_failure():
             raise
-    full_disk = cluster.find_full_disk()
-    if full_disk:
-        raise InfrastructureError(full_disk)
+    if failure := cluster.find_host_failure():
+        raise InfrastructureError(failure)
 
 
 def restart_servers(test: Test, nodes: Sequence[str], run_id: str) -> None:

@@ -539,8 +539,8 @@ class Cluster:
         """Start a node's programs without libfaketime from now on. Returns whether they had it."""
         return False
 
-    def find_full_disk(self) -> str:
-        """Return a sentence if the machine that holds the nodes' data is out of space; "" if not, or unknown."""
+    def find_host_failure(self) -> str:
+        """Return a sentence if the machine that runs the nodes has failed (a full disk); "" if not, or unknown."""
         return ""
 
     def log_tail(self, node: str) -> str:

@@ -101,10 +101,10 @@ class ForkServer:
             os.close(write_end)
         return ForkedProcess(reports)
 
-    def close(self) -> None:
+    def close(self, signal_number: int = signal.SIGKILL) -> None:
         """End the server, but not the programs that it has started. Idempotent."""
         self._requests.close()
-        self.process.kill()
+        self.process.send_signal(signal_number)
         self.process.wait()
 
 
@@ -164,5 +164,18 @@ def _call(function: str, *arguments: int | bytes | None) -> None:
         raise OSError(ctypes.get_errno(), f"{function} failed")
 
 
+def _run(code: CodeType) -> None:
+    """Execute a program, and skip the interpreter's cleanup, which would copy every page of the fork."""
+    status = 0
+    try:
+        exec(code, {"__name__": "__main__", "__file__": sys.argv[0]})  # noqa: S102 - our own program
+    except SystemExit as request:
+        if not isinstance(request.code, int):
+            raise
+        status = request.code
+    sys.stdout.flush()
+    os._exit(status)
+
+
 if __name__ == "__main__":
-    exec(_serve(), {"__name__": "__main__", "__file__": sys.argv[0]})  # noqa: S102 - our own program
+    _run(_serve())

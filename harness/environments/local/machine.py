@@ -45,6 +45,7 @@ class Machine:
 
     Attributes:
         fork_server: Starts the commands. It stays outside of the namespace.
+        traced_servers: By program, a fork server that runs under a tracer. So a restart needs no new tracer.
         init: The first process. It adopts every process whose supervisor was killed.
 
     Raises:
@@ -52,6 +53,7 @@ class Machine:
     """
 
     def __init__(self, prefix: Sequence[str]) -> None:
+        self.traced_servers: dict[str, ForkServer] = {}
         self._children: list[ForkedProcess] = []
         try:
             # `unshare` puts all future children of the calling thread into the namespace.
@@ -61,9 +63,10 @@ class Machine:
             raise InfrastructureError(f"A node's pid namespace cannot be created: {error}.") from error
         self.fork_server = ForkServer(prefix)
 
-    def spawn(self, argv: Sequence[str], stdin: IO[bytes], output: IO[bytes]) -> ForkedProcess:
+    def spawn(self, argv: Sequence[str], stdin: IO[bytes], output: IO[bytes], program: str = "") -> ForkedProcess:
         """Run a Python file in a new session. `pid` is the host's number for it. It sees 0 as its parent's."""
-        child = self.fork_server.spawn(argv, stdin.fileno(), output.fileno(), self.init.pid)
+        fork_server = self.traced_servers.get(program, self.fork_server)
+        child = fork_server.spawn(argv, stdin.fileno(), output.fileno(), self.init.pid)
         self._children = [other for other in self._children if other.returncode is None]
         self._children.append(child)
         return child
@@ -75,6 +78,8 @@ class Machine:
             child.wait()
         self.init.communicate()
         self.fork_server.close()
+        for fork_server in self.traced_servers.values():
+            fork_server.close(signal.SIGHUP)  # a killed tracer would leave its strace stopped
 
 
 def _start_init() -> subprocess.Popen[bytes]:

@@ -32,7 +32,7 @@ from splitbrain.harness.environments.installed import (
     expand_search_path,
     list_executables,
 )
-from splitbrain.harness.environments.linux.fork_server import PYTHON, ForkedProcess
+from splitbrain.harness.environments.linux.fork_server import PYTHON, ForkedProcess, ForkServer
 from splitbrain.harness.environments.linux.node_image import file_calls
 from splitbrain.harness.environments.linux.volume import DATA, Volume
 from splitbrain.harness.environments.local.machine import Machine, can_create_pid_namespace
@@ -43,6 +43,8 @@ from splitbrain.interfaces.system import Deployment
 from splitbrain.plan.script import NUMBERS
 
 Supervisor = ForkedProcess | subprocess.Popen[bytes]
+LAUNCH_POLL_S = 0.015
+"""Each poll lists all processes, and so takes CPU time from the supervisor that it waits for."""
 
 
 def require_installed(system: Deployment, executables: Sequence[str]) -> None:
@@ -138,6 +140,13 @@ class LocalNode(SupervisedNode):
                 pids += map(server.find_living_thread, server.find_descendants(supervisor.pid))
         return pids
 
+    def find_host_failure(self) -> str:
+        """Also report a tracer that has exited, since every traced call of its server then fails."""
+        traced = self.machine.traced_servers.values() if self.machine else ()
+        if any(fork_server.process.poll() is not None for fork_server in traced):
+            return f"{self.name}: strace exited unexpectedly, so its server cannot use files."
+        return super().find_host_failure()
+
     def call_tracer(self, verb: str, request: bytes) -> str:
         """Execute a verb of `file_calls.py`, without waiting."""
         try:
@@ -190,12 +199,15 @@ class LocalNode(SupervisedNode):
         return output
 
     async def _launch(self, program: str, start: Start) -> None:
+        if self._is_traced:
+            self.call_tracer("restart", b"")
         with self.logs[program].open("ab") as log:
-            supervisor = self._spawn(start, start.command, log, is_traced=self._is_traced)
+            supervisor = self._spawn(start, start.command, log, program)
         self.paused.discard(program)
         try:
-            while server.read_state(supervisor.pid) == "stopped" and supervisor.poll() is None:  # noqa: ASYNC110 - polls /proc
-                await asyncio.sleep(server.POLL_S)
+            await asyncio.sleep(LAUNCH_POLL_S)
+            while not server.find_descendants(supervisor.pid) and supervisor.poll() is None:  # noqa: ASYNC110 - polls /proc
+                await asyncio.sleep(LAUNCH_POLL_S)
         finally:
             self.supervisors[program] = supervisor  # only now, because a supervisor without children counts as ended
         await self._read_state(program)
@@ -237,7 +249,7 @@ class LocalNode(SupervisedNode):
             descendants = server.find_descendants(supervisor.pid)
             if descendants:
                 break
-            await asyncio.sleep(server.POLL_S)
+            await asyncio.sleep(LAUNCH_POLL_S)
         self._known_pids[program] = descendants
         state = server.summarize_state(descendants)
         is_traced = self._is_traced or "t" in descendants.values()
@@ -263,23 +275,26 @@ class LocalNode(SupervisedNode):
     def _start_machine(self) -> None:
         if self.machine is None and can_create_pid_namespace():
             self.machine = Machine(self._prefix)
+            for program in self.programs if self._is_traced else ():
+                self.machine.traced_servers[program] = ForkServer(self._build_tracer_command())
 
-    def _spawn(self, start: Start, argv: Sequence[str], output: IO[bytes], *, is_traced: bool = False) -> Supervisor:
-        """Start a supervisor. It dies with the calling thread, so this must be the event loop's."""
+    def _build_tracer_command(self) -> list[str]:
+        """Return the arguments that run a command under a tracer, which ends it when the harness ends."""
+        arguments = [self._tracer_state, self.data, NUMBERS, str(os.getpid())]
+        return [*self._prefix, *PYTHON, file_calls.__file__, "run", *arguments]
+
+    def _spawn(self, start: Start, argv: Sequence[str], output: IO[bytes], program: str = "") -> Supervisor:
+        """Start the supervisor of a program or a command. It dies with the calling thread, the event loop's."""
         self._start_machine()
-        harness = str(os.getpid()) if self.machine is None else "0"  # it has no pid in the node's namespace
-        if is_traced:
-            # The tracer watches the harness, and the supervisor ends with the tracer.
-            tracer = [file_calls.__file__, "run", self._tracer_state, self.data, NUMBERS, harness]
-            supervisor = [*tracer, *PYTHON, server.__file__, "attend", "0"]
-        else:
-            supervisor = [server.__file__, "attend", harness]
+        is_traced = self._is_traced and bool(program)
+        is_our_child = self.machine is None and not is_traced
+        supervisor = [server.__file__, "attend", str(os.getpid() if is_our_child else 0)]
         with tempfile.TemporaryFile() as description:
             description.write(build_command(self.system, self, start, argv).to_json())
             description.seek(0)
             if self.machine is not None:
-                return self.machine.spawn(supervisor, description, output)
-            command = [*self._prefix, *PYTHON, *supervisor]
+                return self.machine.spawn(supervisor, description, output, program)
+            command = [*(self._build_tracer_command() if is_traced else self._prefix), *PYTHON, *supervisor]
             return subprocess.Popen(  # noqa: S603 - our own program
                 command, stdin=description, stdout=output, stderr=subprocess.STDOUT, start_new_session=True
             )

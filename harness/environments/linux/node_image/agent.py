@@ -5,12 +5,14 @@ Requests arrive on stdin, and responses leave on stdout as their commands end. E
     [7, ["cat"], "aGk="]      a number, the arguments, and the input in Base64
     [7, 0, "hi", ""]          the same number, the exit status, stdout and stderr
 
-The programs in RESIDENT run in this process. The agent exits when its input and all its threads have ended.
+The programs in RESIDENT run in this process, and so do the requests to a tracer or a running packet queue.
+The agent exits when its input and all its threads have ended.
 """
 
 from __future__ import annotations
 
 import base64
+import contextlib
 import importlib
 import json
 import subprocess
@@ -31,6 +33,11 @@ def execute(arguments: list[str], stdin: bytes) -> tuple[int, str, str]:
         path, *rest = arguments[len(PYTHON) :]
         if path in RESIDENT:
             return 0, sys.modules[RESIDENT[path]].main(*rest), ""
+        if path == f"{DIRECTORY}/file_calls.py" and rest[0] != "attach":
+            return 0, importlib.import_module("file_calls").handle_request(*rest, stdin), ""
+        if path == f"{DIRECTORY}/link_queue.py":
+            with contextlib.suppress(OSError):  # the program has to start the queue
+                return 0, importlib.import_module("link_queue").send_request(rest[-1], stdin).decode(), ""
     try:
         ended = subprocess.run(arguments, input=stdin, capture_output=True, start_new_session=True, check=False)  # noqa: S603 - no shell
     except FileNotFoundError:

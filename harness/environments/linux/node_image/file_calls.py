@@ -5,6 +5,7 @@
     python3 file_calls.py watch STATE < points.json                arm these crash points; print where it is held
     python3 file_calls.py wait STATE < seconds                     print where it is held, once it is or time is up
     python3 file_calls.py hold STATE                               hold the next sync; print whether a thread is held
+    python3 file_calls.py restart STATE                            before a server starts under the same tracer
     python3 file_calls.py delay STATE < seconds                    delay every sync, or none for 0; print `delayed`
     python3 file_calls.py count STATE                              print the calls since the last `count`
 
@@ -150,6 +151,13 @@ def delay_syncs(path: str, delay_s: float) -> int:
     return delayed
 
 
+def note_restart(path: str) -> None:
+    """Forget the holds that were meant for the previous process."""
+    with lock_state(path) as state:
+        state.pop("hold", None)
+        state["due"] = {}
+
+
 def take_counts(path: str) -> dict[str, int]:
     """Return the state's `seen`, and reset it."""
     with lock_state(path) as state:
@@ -284,9 +292,7 @@ class Tracer:
         self._state = state
         self._parser = StraceParser(data, mask)
         self._is_ending = False
-        with lock_state(state) as shared:
-            shared.pop("hold", None)  # that power loss is over
-            shared["due"] = {}
+        note_restart(state)
         self._fifo = Path(f"{state}.{os.getpid()}")
         os.mkfifo(self._fifo, 0o600)
         self._pipe = os.open(self._fifo, os.O_RDWR | os.O_NONBLOCK)
@@ -406,13 +412,16 @@ def attach(state: str, data: str, mask: str, *pids: str) -> None:
 
 
 def handle_request(verb: str, state: str, request: bytes) -> str:
-    """Execute `watch`, `wait`, `hold`, `delay` or `count`, with JSON as input and output."""
+    """Execute `watch`, `wait`, `hold`, `restart`, `delay` or `count`, with JSON as input and output."""
     if verb == "watch":
         return json.dumps(watch(state, json.loads(request)))
     if verb == "wait":
         return json.dumps(wait_until_held(state, float(request)))
     if verb == "hold":
         return json.dumps(hold_next_sync(state))
+    if verb == "restart":
+        note_restart(state)
+        return ""
     if verb == "delay":
         return json.dumps(delay_syncs(state, float(request)))
     return json.dumps(take_counts(state))

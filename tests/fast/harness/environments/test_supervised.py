@@ -18,7 +18,7 @@ from splitbrain.harness.environments.supervised import (
     start_nodes,
 )
 from splitbrain.harness.products import Lifecycle, Start, System
-from splitbrain.harness.runs.provisioning import reporting_full_disk
+from splitbrain.harness.runs.provisioning import reporting_host_failure
 
 
 class TwoPrograms(System):
@@ -213,7 +213,7 @@ def test_a_full_disk_of_the_host_exempts_an_exit_and_fails_the_run(is_full, tmp_
 
     cluster = SupervisedCluster({"n1": node}, node.members, None, 0)
     expected_error = InfrastructureError if is_full else FileNotFoundError
-    with pytest.raises(expected_error), reporting_full_disk(cluster):
+    with pytest.raises(expected_error), reporting_host_failure(cluster):
         raise FileNotFoundError
 
 

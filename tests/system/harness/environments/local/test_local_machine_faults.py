@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import signal
 import subprocess
 import sys
 import time
@@ -44,7 +45,7 @@ async def main():
     environment = LocalEnvironment()
     environment.needs = frozenset({"disks", "crash-points"})
     async with environment.cluster(Launched(), ["n1"], {}, sys.argv[1]) as cluster:
-        tracer = cluster.by_name["n1"].supervisors["server"].pid
+        tracer = cluster.by_name["n1"].machine.traced_servers["server"].process.pid
         print(tracer, *server.find_descendants(tracer), flush=True)
         await asyncio.sleep(60)
 asyncio.run(main())
@@ -213,3 +214,20 @@ def test_a_killed_harness_leaves_no_traced_server_and_cleanup_removes_its_disks(
     while find_remains(run_id) and time.monotonic() < deadline:
         time.sleep(0.02)
     assert find_remains(run_id) == []
+
+
+@pytest.mark.strace
+def test_a_restart_keeps_the_tracer_and_its_exit_is_a_failure_of_the_host() -> None:
+    async def test(cluster: Cluster) -> None:
+        node = cluster.by_name["n1"]
+        tracer = node.machine.traced_servers["server"].process
+        [strace] = server.PROCESS_TREE.list_children()[tracer.pid]
+        await node.restart()
+        await wait_for_server(cluster, "n1")
+        assert server.is_descendant(node.list_processes()[0], strace)
+        assert not cluster.find_host_failure()
+        os.kill(strace, signal.SIGKILL)
+        tracer.wait(10)
+        assert "strace exited" in cluster.find_host_failure()
+
+    with_cluster(test, CRASH_POINTS)
