@@ -30,6 +30,8 @@ from splitbrain.verdicts.verdict import Anomaly, flatten_verdicts
 FIRST_CHECK_EVENTS: Final = 100
 GROWTH: Final = 1.25
 """With this growth between two checks, all checks together cost five times as much as the last one."""
+FOLLOW_GROWTH: Final = 1.1
+"""The same for a real run, whose seconds cost more than the checks do."""
 POLLS_MIN: Final = 200
 EVENTS_PER_POLL: Final = 20
 """A checker may poll its budget POLLS_MIN times, and once more for this many events."""
@@ -60,9 +62,10 @@ def can_watch(checker: Checker, header: Header) -> bool:
 
 
 class PrefixWatch:
-    """Runs a checker on the history so far, whenever that has grown by a quarter. Pending ones are indeterminate."""
+    """Runs a checker on the history so far, whenever that has grown by `growth`. Pending ones are indeterminate."""
 
-    def __init__(self, checker: Checker, header: Header) -> None:
+    def __init__(self, checker: Checker, header: Header, growth: float) -> None:
+        self._growth = growth
         self._checker = checker
         self._header = header
         self._events: list[Op] = []
@@ -73,7 +76,7 @@ class PrefixWatch:
         self._events.append(replace(op, version=None))
         if len(self._events) < self._next_check:
             return ()
-        self._next_check = len(self._events) * GROWTH
+        self._next_check = len(self._events) * self._growth
         verdict = check_in_process(History(self._header, self._events), self._checker, self._create_budget())
         if verdict.answer != "invalid":
             return ()
@@ -95,7 +98,7 @@ class Watcher:
         has_seen_final_reads: Whether the main phase is over.
     """
 
-    def __init__(self, header: Header, checkers: Sequence[Checker]) -> None:
+    def __init__(self, header: Header, checkers: Sequence[Checker], growth: float | None = None) -> None:
         self.has_seen_final_reads = False
         self._check = EventCheck(header, lambda index: f"event {index}")
         self._watches: list[Watch] = []
@@ -103,7 +106,7 @@ class Watcher:
             if isinstance(checker, HasWatch):
                 self._watches.append(checker.watch(header))
             elif can_watch(checker, header):
-                self._watches.append(PrefixWatch(checker, header))
+                self._watches.append(PrefixWatch(checker, header, growth or GROWTH))
 
     def read(self, lines: bytes) -> str:
         """Take the next events, as complete lines of JSON. Returns a description of a violation, or "".
@@ -126,7 +129,7 @@ class Watcher:
 
 def follow_file(path: Path, header: Header, checkers: Sequence[Checker]) -> str:
     """Watch a history file while another process writes it. Returns a violation, or "" when the final reads begin."""
-    watcher = Watcher(header, checkers)
+    watcher = Watcher(header, checkers, FOLLOW_GROWTH)
     while not path.exists() or not path.stat().st_size:  # the cluster is still starting
         clock.sleep_s(FOLLOW_POLL_S)
     with path.open("rb") as file:

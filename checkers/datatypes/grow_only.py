@@ -70,6 +70,7 @@ class AppendOnly(PerKeyChecker):
     info = CheckerInfo(
         name="append-only",
         polls_budget=True,
+        checks_prefixes=True,
         models=("list", "log"),
         cost="O(size of reads + n log n)",
         source="nested reads and a sweep by rank",

@@ -6,6 +6,7 @@ import pytest
 from splitbrain.checkers.core import watching
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.core.watching import Watcher, can_watch
+from splitbrain.checkers.datatypes import AppendOnly
 from splitbrain.checkers.durability.checker import Durability
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.sessions import Sessions
@@ -103,3 +104,11 @@ def test_a_checker_that_needs_the_end_of_a_run_or_its_real_time_cannot_stop_it()
     assert can_watch(Sessions(), Header(model="register"))
     assert not can_watch(Sessions(), Header(model="register", order="session"))
     assert not can_watch(Durability(), Header(model="register"))
+
+
+def test_a_list_is_stopped_exactly_if_brute_force_finds_no_linearization(every_prefix):
+    spec = OBJECTS["list"]
+    for seed in range(200):
+        operations = random_history(Random(seed), spec)
+        stop = find_stop(AppendOnly(), spec.header("list"), as_keys(Random(seed), [operations]))
+        assert (stop is None) == is_linearizable(operations, spec), seed
