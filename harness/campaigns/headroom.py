@@ -34,6 +34,7 @@ class Headroom:
     def __init__(self, jobs: JobRange) -> None:
         self._range = jobs
         self._jobs = jobs.minimum
+        self._was_saturated = False
         self._load = read_load()
         self._read_s = clock.monotonic_ns() / 1e9
 
@@ -56,8 +57,13 @@ class Headroom:
         if after is None or busy_share is None:
             return self._jobs
 
-        if busy_share >= BUSY_FRACTION_HIGH or after.available_bytes < MEMORY_BYTES_MIN / 2:
+        # Every run saturates the CPUs briefly, when it starts and when it ends.
+        is_saturated = busy_share >= BUSY_FRACTION_HIGH
+        stays_saturated, self._was_saturated = is_saturated and self._was_saturated, is_saturated
+        if stays_saturated or after.available_bytes < MEMORY_BYTES_MIN / 2:
             self._jobs = max(self._range.minimum, running - 1)
         elif busy_share <= BUSY_FRACTION_LOW and after.available_bytes >= MEMORY_BYTES_MIN:
             self._jobs = min(self._range.maximum, max(self._jobs, running if starting else running + 1))
+        elif not is_saturated:
+            self._jobs = max(self._jobs, running)
         return self._jobs

@@ -33,7 +33,8 @@ def count_jobs(monkeypatch, busy_shares, *, available_bytes=PLENTY, starting=0, 
         pytest.param([0.1, 0.2, 0.3, 0.3], [2, 3, 3, 3], id="an idle machine"),
         pytest.param([1.0, 1.0], [1, 1], id="a busy machine"),
         pytest.param([0.4, 0.95, 0.95], [2, 2, 2], id="two fit"),
-        pytest.param([0.1, 0.1, 1.0, 1.0, 1.0], [2, 3, 2, 1, 1], id="other work begins"),
+        pytest.param([0.1, 0.1, 1.0, 1.0, 1.0], [2, 3, 3, 2, 1], id="other work begins"),
+        pytest.param([0.1, 1.0, 0.95, 1.0], [2, 2, 2, 2], id="runs start and end"),
     ],
 )
 def test_the_number_of_runs_follows_the_load(busy_shares, expected, monkeypatch):
@@ -41,7 +42,7 @@ def test_the_number_of_runs_follows_the_load(busy_shares, expected, monkeypatch)
 
 
 def test_overload_drops_only_one_run_until_that_has_ended(monkeypatch):
-    assert count_jobs(monkeypatch, [0.1, 0.1, 1.0, 1.0, 1.0], do_runs_end=False) == [2, 3, 2, 2, 2]
+    assert count_jobs(monkeypatch, [0.1, 0.1, 1.0, 1.0, 1.0], do_runs_end=False) == [2, 3, 3, 2, 2]
 
 
 def test_no_further_run_begins_without_memory_or_while_another_is_starting(monkeypatch):
