@@ -33,6 +33,7 @@ TAIL_MAX_S: Final = 4.0
 """How long they may work after the last one, if the witness ended that late."""
 SCENARIO_GAP_S: Final = 0.25
 """Faults that name no scenario are grouped into one if they overlap, or if one follows the other within this time."""
+LAST_SCENARIOS: Final = 3
 _BY_ROLE: Final = (SAME_NODE, LEADER, VOTER, LOCK_HOLDER, LEASE_HOLDER, "followers", "all")
 """Targets that are roles already, and so mean the same in every run."""
 
@@ -128,6 +129,8 @@ def guess_excerpts(suspects: Sequence[Suspect], first_s: float, last_s: float, l
     if not during and before:
         # Try the last scenario before the witness first, and the run without faults second.
         guesses.insert(0, guesses[1])
+    if len(scenarios) > 2 * LAST_SCENARIOS:  # one burst of a long run often causes what another one reveals
+        guesses.insert(0, excerpt_around(_flatten(scenarios[-LAST_SCENARIOS:]), last_s))
     return list(dict.fromkeys(guesses))
 
 

@@ -174,3 +174,7 @@ def test_a_fault_that_was_rejected_is_not_a_candidate() -> None:
     (pause,) = find_suspects(plan, events)
     assert pause.planned.kind == "pause"
     assert pause.start_s == 1.0
+
+
+def test_after_many_scenarios_the_first_guess_has_the_last_three() -> None:
+    assert positions(guess_excerpts(RUN, 3.0, 44.0, 60.0)[0].faults) == set(range(18, 27))
