@@ -43,6 +43,7 @@ class Workload:
         options: Its command-line options.
         hunt_options: The values that `splitbrain hunt` tries for some of these options, by name; the most usual first.
         contention_options: The option values that maximize contention. Hunts try them together.
+        mixed_options: The option values that add all its types of operations and data. Long runs prefer them.
         limits_own_rate: Whether its generator limits itself to the plan's rate.
         has_sessions: False if session guarantees do not apply to it, although they do to its model.
         switches_nodes: Whether its sessions read from nodes that it chooses, in order to test replicas.
@@ -58,6 +59,7 @@ class Workload:
     options: tuple[Option, ...]
     hunt_options: Mapping[str, Sequence[Setting]] = MappingProxyType({})
     contention_options: Mapping[str, Setting] = MappingProxyType({})
+    mixed_options: Mapping[str, Setting] = MappingProxyType({})
     optional_operations: frozenset[str] = frozenset()
     operation_by_option: Mapping[str, str] = MappingProxyType({})
     repeated_value_options: frozenset[str] = frozenset()
@@ -102,7 +104,7 @@ class Workload:
             return client
         padding = Padding(
             bytes_max=min(value_bytes, max(1, value_bytes_max // self.large_values_per_key)),
-            rate=plan.rate,
+            rate=plan.rate * plan.nodes,  # each replica stores the value
             seed=plan.seed,
             bulk_count=count_bulk_values(value_bytes, is_simulated=environment_traits(plan.on).is_simulated),
         )

@@ -8,7 +8,7 @@ snapshots would repair the damage:
 
     writes   w1 w2 w3 w4 │ w5 … w90 │ w91 …
     fault                ├──────────┤
-    reader of each node             └ w4 w3 w2, a sample of w1 … w90, and a few older ones
+    reader of each node             └ w4 w3 w2, a sample of w1 … w90, and a few older and deleted ones
 
 A write that is acknowledged late is read back immediately: it probably spanned a leader change. While clients burst
 around a fault, the generator's clock runs fast (`rush_at_faults`), so the writes in that period count as late too.
@@ -29,6 +29,7 @@ from msgspec.structs import replace
 from splitbrain.generator import BUSY, Context, Generator, Pending
 from splitbrain.generator.lift import Next, apply_event, next_op
 from splitbrain.history.op import NEMESIS, Op
+from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.plan import Plan
 
 OLD_KEY_FRACTION: Final = 0.2
@@ -38,6 +39,11 @@ LAST_WRITES: Final = 3
 RECENT_WRITES: Final = 12
 OLD_WRITES: Final = 5
 """How many of the writes since the last read-back, and how many of those before it, are read back."""
+DELETES: Final = 3
+DELETED_MAX: Final = 64
+"""How many of the latest deleted keys each reader reads back, and from how many it chooses."""
+FULL_RATE: Final = 200
+SHARE_MIN: Final = 0.25
 LATE_NS: Final = 200_000_000
 """A write that takes this long is read back immediately."""
 BACKLOG_MAX: Final = 60
@@ -55,12 +61,14 @@ class WrittenKeys(msgspec.Struct, frozen=True):
         recent: The write-once keys since the last read-back.
         old: The write-once keys before that.
         before_faults: Of the recent ones, the last before each fault.
+        deleted: The latest write-once keys that were deleted.
     """
 
     latest: Any = None
     recent: Keys = ()
     old: Keys = ()
     before_faults: Keys = ()
+    deleted: Keys = ()
 
 
 class WithReaders(msgspec.Struct, frozen=True):
@@ -72,8 +80,11 @@ class WithReaders(msgspec.Struct, frozen=True):
         nodes: By reader, its node.
         is_write_once: Whether a key is never written again.
         spread_ns: Twice the mean time between two operations.
+        read_back_share: The fraction of `RECENT_WRITES` and `OLD_WRITES` that is read back. Below 1, a write
+            must also be later than `LATE_NS`.
         next_ns: When the next operation is due. The read-back does not wait for that.
         begun_ns: By worker, when its latest write to a write-once key began.
+        deleting: The workers for which that write is a delete.
         backlogs: By reader, the keys that it still has to read back, the most urgent first.
         reading_back: The readers that have a backlog, and whose node has responded since the last fault was healed.
     """
@@ -83,9 +94,11 @@ class WithReaders(msgspec.Struct, frozen=True):
     nodes: Mapping[int, str]
     is_write_once: Callable[[Any], bool]
     spread_ns: int
+    read_back_share: float
     next_ns: int = 0
     written: WrittenKeys = WrittenKeys()
     begun_ns: Mapping[int | str, int] = {}
+    deleting: frozenset[int | str] = frozenset()
     backlogs: Mapping[int, Keys] = {}
     reading_back: frozenset[int] = frozenset()
 
@@ -140,14 +153,17 @@ class WithReaders(msgspec.Struct, frozen=True):
     def _note_write(self, worker: int | str, event: Op, now_ns: int) -> WithReaders:
         is_write_once = self.is_write_once(event.key)
         if event.type == "invoke" and is_write_once:
-            return replace(self, begun_ns={**self.begun_ns, worker: now_ns})
+            deleting = self.deleting | {worker} if event.value is None else self.deleting - {worker}
+            return replace(self, begun_ns={**self.begun_ns, worker: now_ns}, deleting=deleting)
         if event.type != "ok":
             return self
         written = replace(self.written, latest=event.key)
         if not is_write_once:
             return replace(self, written=written)
         written = replace(written, recent=_downsample((*written.recent, event.key)))
-        if now_ns - self.begun_ns[worker] < LATE_NS:
+        if worker in self.deleting:
+            written = replace(written, deleted=(*written.deleted, event.key)[-DELETED_MAX:])
+        if now_ns - self.begun_ns[worker] < LATE_NS / self.read_back_share:
             return replace(self, written=written)
         return replace(self, written=written, backlogs=self._put_first((event.key,)))
 
@@ -184,11 +200,15 @@ class WithReaders(msgspec.Struct, frozen=True):
             return self
 
         # A fault was healed, so a read-back begins.
-        keys = [*reversed(written.before_faults), *_sample_evenly(written.recent, RECENT_WRITES)]
-        for _ in range(min(OLD_WRITES, len(written.old))):
+        recent, old = (math.ceil(count * self.read_back_share) for count in (RECENT_WRITES, OLD_WRITES))
+        keys = [*reversed(written.before_faults), *_sample_evenly(written.recent, recent)]
+        for _ in range(min(old, len(written.old))):
             keys.append(written.old[ctx.random.randrange(len(written.old))])
-        written = WrittenKeys(latest=written.latest, old=_downsample(written.old + written.recent))
-        return replace(self, written=written, backlogs=self._put_first(tuple(keys)), reading_back=frozenset())
+        backlogs = self._put_first(tuple(keys))
+        for reader in self.nodes if written.deleted else ():
+            backlogs[reader] += tuple(ctx.random.choice(written.deleted) for _ in range(DELETES))
+        written = replace(written, recent=(), before_faults=(), old=_downsample(written.old + written.recent))
+        return replace(self, written=written, backlogs=backlogs, reading_back=frozenset())
 
 
 def with_readers(
@@ -204,7 +224,13 @@ def with_readers(
         nodes=readers,
         is_write_once=is_write_once,
         spread_ns=round(2e9 / plan.rate),
+        read_back_share=find_read_back_share(plan),
     )
+
+
+def find_read_back_share(plan: Plan) -> float:
+    """Return the fraction of the usual unpaced reads. At a low rate, they would be most of a real cluster's load."""
+    return 1.0 if environment_traits(plan.on).is_simulated else min(1.0, max(SHARE_MIN, plan.rate / FULL_RATE))
 
 
 def _downsample(keys: Keys) -> Keys:

@@ -25,7 +25,7 @@ from splitbrain.history import Header
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.history.reasons import Reason
 from splitbrain.history.validate import is_pair
-from splitbrain.interfaces.clients import LARGE_VALUE, SLOW_REQUEST
+from splitbrain.interfaces.clients import LARGE_VALUE, SLOW_REQUEST, VALUE_BYTES_MAX
 from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.interfaces.protocols import Client, Option
 from splitbrain.plan import Plan
@@ -211,6 +211,7 @@ class RegisterWorkload(Workload):
         VALUE_BYTES.name: VALUE_SIZES,
         SLOW_MS.name: SLOW_TIMES_MS,
     }
+    mixed_options = {"deletes": 0.5, VALUE_BYTES.name: VALUE_BYTES_MAX}
 
     def header(self, plan: Plan) -> Header:
         """Registers start empty, and a failed compare-and-set returns the value that it found."""

@@ -55,6 +55,7 @@ from splitbrain.interfaces.protocols import ChangesMembers, Cluster
 from splitbrain.interfaces.system import Deployment
 from splitbrain.plan import Plan
 from splitbrain.verdicts.hierarchy import EVENTUAL
+from splitbrain.workloads.readers import find_read_back_share
 
 if TYPE_CHECKING:
     from splitbrain.workloads.protocol import Workload
@@ -67,7 +68,7 @@ ORDINARY_READS_SHARE: Final = 0.3
 HOLD_S: Final = 2.0
 """How long an audit waits for a replica that is silent, and the next scenario for one that lags."""
 GAP_S: Final = 1.5
-ORDINARY_READS_GAP_S: Final = 5.0
+ORDINARY_READS_GAP_S: Final = 10.0
 """The least time after a complete audit until the next. Scenarios may follow each other much faster. Ordinary reads
 show little that the workload's own reads do not, unless the audit moves the leader."""
 CONFIRM_S: Final = 3.0
@@ -172,7 +173,7 @@ class Auditor:
         self._changes = Changes(by_element=read_f == "contains" and not is_declared)
         self._marks = Marks(self._changes, self._clients)
         reads_own_copy = is_declared or read_f == READ_REPLICA
-        self._read_share = 1.0 if reads_own_copy else ORDINARY_READS_SHARE
+        self._read_share = 1.0 if reads_own_copy else ORDINARY_READS_SHARE * find_read_back_share(plan)
         self._moves_leader = read_f != READ_REPLICA and LEAD in (factory.find_operations() or ())
         self._gap_s = GAP_S if reads_own_copy or self._moves_leader else ORDINARY_READS_GAP_S
         self._reader: Reader = ClientReader(self._clients, read_f, workload.header(plan).model)

@@ -14,14 +14,14 @@ START_NS = 1000 * MS
 STOP_NS = 1500 * MS
 
 
-def run(is_up=lambda node, time_ns: True):
+def run(is_up=lambda node, time_ns: True, plan=PLAN):
     def complete(op):
         if op.node is not None and not is_up(op.node, op.time):
             return op.fail("down"), MS
         return op.ok(), MS
 
     fault = [Op(f="start-kill", time=START_NS), Op(f="stop-kill", time=STOP_NS)]
-    generator = time_limit(2.5, any_(REGISTER.paced(PLAN), nemesis(fault)))
+    generator = time_limit(2.5, any_(REGISTER.paced(plan), nemesis(fault)))
     return simulate(generator, complete, concurrency=PLAN.concurrency)
 
 
@@ -97,3 +97,13 @@ def test_few_workers_are_all_patient():
 def test_no_writer_times_out_early_if_values_repeat():
     roles = REGISTER.roles(Plan(nodes=3, options=OPTIONS | {"values": 5}))
     assert roles.impatient == {7, 8, 9}
+
+
+def test_deleted_keys_are_read_back_after_a_fault(monkeypatch):
+    for name in ("OLD_KEY_FRACTION", "OLD_WRITES"):
+        monkeypatch.setattr(readers, name, 0)
+    monkeypatch.setattr(readers, "RECENT_WRITES", 1)
+    events = run(plan=Plan(nodes=3, options=OPTIONS | {"deletes": 1.0, "write-once": 1.0}))
+    deletes = [op for op in events if (op.type, op.f, op.value) == ("ok", "write", None)]
+    long_deleted = {op.key for op in deletes if op.time < START_NS - 100 * MS}
+    assert any(long_deleted & keys_read(events, node, STOP_NS, STOP_NS + 100 * MS) for node in PLAN.node_names())
