@@ -1,4 +1,4 @@
-"""`splitbrain hunt`: search for a bug with many short runs, each with different faults, workloads and settings."""
+"""`splitbrain hunt`: search for a bug with many runs, each with different faults, workloads and settings."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def build_parser() -> Parser:
     parser = Parser(
         prog="splitbrain hunt",
         usage="splitbrain hunt [SYSTEM | FILE.py | PLAN.toml] [OPTIONS]",
-        description="Search for a bug with many short runs. Each run has different faults, workload and"
+        description="Search for a bug with many runs. Each run has different faults, workload and"
         " server settings. The options of `splitbrain run` that describe a plan work here too, such as --server,"
         " --client, --on and --seed. Options that you set, such as --nemesis or --nodes, are not varied.",
         epilog=_EXAMPLES,

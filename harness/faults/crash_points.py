@@ -52,7 +52,7 @@ REST_S: Final = 0.25
 """After a crash, the next one waits until the cluster has acknowledged writes for this long."""
 REST_S_MAX: Final = 5.0
 """If the cluster acknowledges no write for this long, the next crash comes anyway."""
-IN_A_ROW_MAX: Final = 2
+IN_A_ROW_MAX: Final = 4
 """After this many crashes without an acknowledged write, phase crash points are disarmed until a write succeeds."""
 DISARM_RETRIES: Final = 5
 POLL_S: Final = 0.015

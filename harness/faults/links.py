@@ -3,7 +3,7 @@
 A fault affects both directions of every link between its targets and the other nodes. The evidence comes from round
 trips before, during and after the fault: delay and limited bandwidth raise the median, and loss leaves probes
 unanswered. Bursts of numbered probes reveal duplicates and reordering. A clogged link lets no probe through until it is
-released. On real nodes, waiting for that silence takes longer than a clog in a scenario lasts. There the evidence is
+released. On real nodes, probes take longer than a clog or a delay in a scenario lasts. There the evidence is
 the number of the servers' packets that were held (`encounters.py`).
 """
 
@@ -77,6 +77,7 @@ class ShapedLinks:
         self._random = context.random
         self._nodes = context.cluster.nodes
         self._net = context.interface(ShapesLinks)
+        self._is_probed = _needs_probes(context) or field != "delay_ms"  # the others change only some of the packets
         # What was measured before the fault, on the links that are probed.
         self._before: dict[Link, RoundTrips] = {}
         self._duplicates_before: dict[Link, int] = {}  # empty unless the fault duplicates or reorders packets
@@ -84,6 +85,11 @@ class ShapedLinks:
     async def inject(self, nodes: Nodes) -> Evidence:
         links = links_of(nodes, self._nodes)
         shape = self._sample_shape()
+        settings = ", ".join(f"{name} {value:g}" for name, value in asdict(shape).items() if value)
+        detail = f"{' '.join(nodes)}: {settings}"
+        if not self._is_probed:
+            await self._net.shape(dict.fromkeys(links, shape))
+            return Evidence("the packet queues delay the links", proven=True, detail=detail)
         open_links = await find_open_links(self._net, links)
         self._before = await self._measure(open_links[:PROBED_LINKS])
         self._duplicates_before = {}
@@ -97,12 +103,13 @@ class ShapedLinks:
         during = await self._measure_until_visible(shape)
         order_text, order_matches = await self._measure_order(shape)
         text = f"{format_round_trips(during)}{order_text}; before: {format_round_trips(self._before)}"
-        settings = ", ".join(f"{name} {value:g}" for name, value in asdict(shape).items() if value)
         proven = order_matches and self._all_match(shape, during)
-        return Evidence(text, proven=proven, detail=f"{' '.join(nodes)}: {settings}")
+        return Evidence(text, proven=proven, detail=detail)
 
     async def heal(self, nodes: Nodes) -> Evidence:
         await self._net.shape({})
+        if not self._is_probed:
+            return Evidence("the packet queues pass the links again", proven=True)
         open_links = await find_open_links(self._net, links_of(nodes, self._nodes))
         after = await self._measure(open_links[:PROBED_LINKS])
         order_text, order_matches = await self._measure_order(LinkShape())
@@ -202,7 +209,7 @@ class Clog:
         self._nodes = context.cluster.nodes
         self._random = context.random
         self._net = context.interface(ClogsLinks)
-        self._is_probed = not (context.planned.scenario and isinstance(context.cluster.net, ReadsFilters))
+        self._is_probed = _needs_probes(context)
         self._probed_links: Sequence[Link] = ()
 
     async def inject(self, nodes: Nodes) -> Evidence:
@@ -258,6 +265,10 @@ class Swizzle(Clog):
             if number > 0:
                 await asyncio.sleep(self._random.uniform(*SWIZZLE_PAUSE_S))
             await self._net.clog(links_of(nodes, self._nodes))
+
+
+def _needs_probes(context: FaultContext) -> bool:
+    return not (context.planned.scenario and isinstance(context.cluster.net, ReadsFilters))
 
 
 async def find_open_links(net: Net, links: Sequence[Link]) -> list[Link]:

@@ -99,7 +99,7 @@ def with_default_faults(test: Test, available: Collection[str]) -> Plan:
 def _choose_scenarios(kinds: Collection[str], *, nodes: int, keeps_data: bool, has_roles: bool) -> tuple[str, ...]:
     """Return the scenarios of the table that the system should survive, the most useful ones first."""
     feasible = list_feasible(kinds, nodes=nodes, keeps_data=keeps_data, has_roles=has_roles)
-    feasible = [name for name in feasible if name in SCENARIOS and not SCENARIOS[name].is_for_hunts]
+    feasible = [name for name in feasible if name in SCENARIOS]
     preferred = list(FIRST_SCENARIOS)
     if not keeps_data:
         preferred.insert(0, "partition-then-kill")  # the only kill that such a system must survive

@@ -11,16 +11,19 @@ from typing import Final, Protocol
 from splitbrain.generator import Generator, clients, sleep, time_limit
 from splitbrain.generator import any_ as either
 from splitbrain.generator.timing import rush_at_faults
+from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.faults.schedule.operations import build_final_script, build_main_script
 from splitbrain.harness.faults.schedule.overtime import HealImmediately, WithOvertime
 from splitbrain.harness.faults.schedule.recording import build_exact_plan
 from splitbrain.harness.faults.schedule.script import FaultScript
+from splitbrain.harness.faults.targets import SPARED, VOTER
 from splitbrain.harness.planning.test import Test
 from splitbrain.harness.runs.controls import Controls
 from splitbrain.harness.runs.run_clients import find_unsupported_operations
 from splitbrain.history.final_responses import any_final_read_succeeded
 from splitbrain.history.op import FINAL_READS_TIMED_OUT, NEMESIS, Op
 from splitbrain.plan import Plan
+from splitbrain.plan.script import SAME_NODE, PlannedFault
 
 FINAL_READS_S: Final = 60.0
 """No final read begins after this time. The run does not fail then, but unread writes stay unverified."""
@@ -117,9 +120,17 @@ def _build_client_generator(test: Test, script: FaultScript) -> Generator:
     plan = test.plan
     if plan.operations is None:
         sampled = test.workload.without(find_unsupported_operations(test)).paced(plan)
-        return rush_at_faults(sampled) if clients_burst_at_faults(test, script) else sampled
+        lags = () if test.environment.may_have_users else [fault.writes for fault in script.faults]
+        calm = frozenset(index for index, fault in enumerate(script.faults) if not _may_interrupt_commits(fault))
+        return rush_at_faults(sampled, lags, calm) if clients_burst_at_faults(test, script) else sampled
     listed = clients(build_main_script(plan.operations, plan.concurrency))
     if test.workload.roles(plan).readers:
         # Sampled readers continue until the time limit. Healing must not begin earlier just because they are listed.
         return either(listed, sleep(plan.time_limit_s))
     return listed
+
+
+def _may_interrupt_commits(fault: PlannedFault) -> bool:
+    """Whether more operations in flight would matter. At a crash point, the server is already held."""
+    is_slowdown = find_fault(fault.kind).effect in ("degrades", "shifts clocks")
+    return fault.after is None and fault.target not in (SAME_NODE, VOTER, SPARED) and not is_slowdown

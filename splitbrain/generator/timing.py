@@ -11,17 +11,22 @@ it again doesn't move that operation.
 from __future__ import annotations
 
 import math
+from collections.abc import Sequence
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from splitbrain.generator.lift import Next, Wrapper, apply_event, copy_op, next_op
 from splitbrain.generator.protocol import BUSY, Context, Generator, Pending
+from splitbrain.history.functions import may_write
 from splitbrain.history.op import Op
 
 SECOND_NS: Final = 1_000_000_000
 RUSH_NS_MAX: Final = 200_000_000
 RUSH_FACTOR: Final = 100
+LAG_FACTOR: Final = 12
+LAG_NS: Final = 300_000_000
 
 
 def stagger(seconds: float, generator: Generator) -> Generator:
@@ -34,13 +39,18 @@ def delay(seconds: float, generator: Generator) -> Generator:
     return Delay(generator, round(seconds * SECOND_NS))
 
 
-def rush_at_faults(generator: Generator) -> Generator:
+def rush_at_faults(generator: Generator, lags: Sequence[int] = (), calm: frozenset[int] = frozenset()) -> Generator:
     """Run up to a hundred times as fast while the nemesis injects a fault, for at most 0.2 s.
 
     At an ordinary rate, a cluster is idle most of the time. Many bugs need an operation that is in flight when the
     fault is injected.
+
+    Args:
+        lags: For each planned fault, how many acknowledged writes it waits for. While these come, the generator runs
+            twelve times as fast.
+        calm: The indexes of the planned faults whose injection gets no rush.
     """
-    return Rush(generator)
+    return Rush(generator, lags, calm)
 
 
 def sleep(seconds: float) -> Generator:
@@ -99,18 +109,24 @@ class Rush(Wrapper, frozen=True):
         since_ns: When the latest rush began or ended.
         ahead_ns: How far the generator's clock was ahead by then.
         rush_ns: For how long it runs fast from then on.
+        factor: How fast it runs for that time.
+        awaited_writes: How many more writes the faults wait for.
     """
 
+    lags: Sequence[int] = ()
+    calm: frozenset[int] = frozenset()
     since_ns: int = 0
     ahead_ns: int = 0
     rush_ns: int = 0
+    factor: int = RUSH_FACTOR
+    awaited_writes: int = 0
 
     def op(self, ctx: Context) -> Next:
         step = next_op(self.generator, ctx.at(self._to_own_ns(ctx.time_ns)))
         if step is None:
             return None
         op, rest = step
-        after = Rush(rest, self.since_ns, self.ahead_ns, self.rush_ns)
+        after = replace(self, generator=rest)
         if not isinstance(op, Pending):
             begin_ns = max(ctx.time_ns, self._to_real_ns(op.time or 0))
             return copy_op(op, op.process, begin_ns), after
@@ -121,24 +137,31 @@ class Rush(Wrapper, frozen=True):
     def update(self, ctx: Context, event: Op) -> Generator:
         own_ns = self._to_own_ns(ctx.time_ns)
         rest = apply_event(self.generator, ctx.at(own_ns), event)
+        awaited = self.awaited_writes
         if event.starts:
             # The invocation of a fault begins a rush, and its completion ends it.
-            rush_ns = RUSH_NS_MAX if event.type == "invoke" else 0
-            return Rush(rest, since_ns=ctx.time_ns, ahead_ns=own_ns - ctx.time_ns, rush_ns=rush_ns)
-        if rest is self.generator:
-            return self
-        return Rush(rest, self.since_ns, self.ahead_ns, self.rush_ns)
+            begins = event.type == "invoke" and not (self.calm and event.value["planned"] in self.calm)
+            rush_ns, factor = RUSH_NS_MAX if begins else 0, RUSH_FACTOR
+            if event.type == "ok" and self.lags:
+                awaited = max(awaited, self.lags[event.value["planned"]])
+        elif awaited and event.type == "ok" and may_write(event):
+            # Each write prolongs the rush a little, so that no requests are wasted on an outage.
+            awaited -= 1
+            rush_ns, factor = LAG_NS if awaited else 0, LAG_FACTOR
+        else:
+            return self if rest is self.generator else replace(self, generator=rest)
+        return Rush(rest, self.lags, self.calm, ctx.time_ns, own_ns - ctx.time_ns, rush_ns, factor, awaited)
 
     def _to_own_ns(self, real_ns: int) -> int:
         rushed_ns = min(real_ns - self.since_ns, self.rush_ns)
-        return real_ns + self.ahead_ns + rushed_ns * (RUSH_FACTOR - 1)
+        return real_ns + self.ahead_ns + rushed_ns * (self.factor - 1)
 
     def _to_real_ns(self, own_ns: int) -> int:
         """Return the earliest time at which the generator's clock has reached this time."""
         own_elapsed_ns = own_ns - (self.since_ns + self.ahead_ns)
-        own_rush_ns = self.rush_ns * RUSH_FACTOR
+        own_rush_ns = self.rush_ns * self.factor
         if own_elapsed_ns <= own_rush_ns:
-            return self.since_ns + math.ceil(own_elapsed_ns / RUSH_FACTOR)
+            return self.since_ns + math.ceil(own_elapsed_ns / self.factor)
         return self.since_ns + self.rush_ns + (own_elapsed_ns - own_rush_ns)
 
 

@@ -253,7 +253,7 @@ class PlannedFault(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unkno
             wait is bounded (`faults/schedule/pacing.py`). With "last", it counts from the start of the last fault.
             With "lagged", it counts from when its node lags by `writes`. A fault outside a scenario can wait only
             for "served".
-        writes: In a scenario, its node has lagged once this many writes were acknowledged without it. The wait is
+        writes: In a scenario, its node has lagged once other nodes have acknowledged this many writes. The wait is
             bounded. When the fault is healed, the node is in the phase "catch-up".
         hit: The nodes that it affected in the recorded run; informational only.
     """

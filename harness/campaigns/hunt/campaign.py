@@ -252,6 +252,8 @@ class Hunt(Campaign):
             needed = min(self._begun, max(1, self._begun - LAG))
         else:
             needed = self._learned + len(self._unlearned)
+            if self._begun >= CUSTOM_SERVER_JOBS and self.swarm.subject.has_programs:
+                needed = max(1, needed)  # until then, only one workload is known to be supported
         self._learn(needed)
         return self._learned >= needed
 
@@ -265,7 +267,7 @@ class Hunt(Campaign):
             self._learned += 1
 
     def _fit_length_s(self) -> float | None:
-        """Return a length of the main phase with which a run ends in time; None if it is too late for one.
+        """Return the longest main phase with which a run ends in time; None if it is too late for one.
 
         The first run always executes, however short the time limit is.
         """
@@ -276,7 +278,7 @@ class Hunt(Campaign):
             return length_s if left_s > 0 or is_first else None
         fitting_s = left_s - self._overhead_s
         if fitting_s >= SHORTEST_SHARE * length_s:
-            return round(min(length_s, fitting_s), 3)
+            return round(fitting_s, 3)
         if is_first:
             return min(length_s, left_s / 2)
         return None

@@ -6,17 +6,16 @@ collects several values, the candidate is the last. Most constraints exclude the
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Final, NamedTuple
 
-from splitbrain.harness.campaigns.hunt.dimensions import CALM, FAST, STEADY, Choice
+from splitbrain.harness.campaigns.hunt.dimensions import BURST_FAULTS, Choice
 from splitbrain.harness.campaigns.hunt.subject import Subject
 from splitbrain.harness.faults.schedule.scenarios import BREAK_CONNECTIONS, SCENARIOS
-from splitbrain.harness.planning.default_faults import FIRST_SCENARIOS
 from splitbrain.harness.planning.plan_guarantees import checks_sessions, find_checked
 from splitbrain.interfaces.clients import LARGE_VALUE, RANGE_READ, SLOW_REQUEST
 from splitbrain.interfaces.protocols import TRACER
-from splitbrain.plan.script import CATCH_UP, SERVING
+from splitbrain.plan.script import PHASES, SERVING
 from splitbrain.verdicts.hierarchy import OF_SESSIONS
 from splitbrain.workloads.data import VALUE_BYTES
 
@@ -62,6 +61,45 @@ def explain_exclusion(subject: Subject, choice: Choice, field: str) -> str:
     """Return why no run can have the candidate in a field; "" if one can."""
     reported = (constraint for constraint in CONSTRAINTS[field] if constraint.is_reported)
     return next((constraint.reason for constraint in reported if constraint.applies(subject, choice)), "")
+
+
+def has_bursts(subject: Subject, choice: Choice) -> bool:
+    """Whether a run has bursts between its scenarios. Those are for replicas, and would crowd out a special purpose."""
+    chooses_faults = subject.uses_scenarios and not subject.plan.scenarios
+    has_replicas = choice.nodes > 1 and not subject.plan.has_roles
+    has_purpose = choice.contention or choice.crash_phase not in ("", *PHASES)
+    return chooses_faults and has_replicas and not has_purpose and not _rebuilds_nodes(subject, choice)
+
+
+def is_long(subject: Subject, choice: Choice) -> bool:
+    """Whether a run lasts a minute. A real cluster is costly to start and to check, and bursts vary by themselves."""
+    return has_bursts(subject, choice) and not subject.is_simulated
+
+
+def needs_rest(subject: Subject, choice: Choice) -> bool:
+    """Whether the cluster needs time between two trials: to reconnect, to take some writes, or to rebuild a node."""
+    has_slow_disk = any(kind.family == "disk" for kind in subject.list_faults([choice.background]))
+    writes_slowly = has_slow_disk or choice.rate < min(subject.plan.rate, BUSY_RATE_MIN)
+    return subject.test.environment.attaches or writes_slowly or _rebuilds_nodes(subject, choice)
+
+
+def _rebuilds_nodes(subject: Subject, choice: Choice) -> bool:
+    kinds = subject.list_faults(choice.scenarios)
+    loses_data = not subject.keeps_data(choice.setup) and any(kind.facts.crashes for kind in kinds)
+    return loses_data or any(kind.changes_members or kind.effect == "fails over" for kind in kinds)
+
+
+def select_compatible(subject: Subject, choice: Choice, names: Iterable[str]) -> set[str]:
+    """Select the fault types that a run may have besides its own, without a conflict or the loss of a guarantee."""
+    guarantees = subject.find_guarantees(choice.setup, subject.find_kinds(choice.faults))
+    for name in names:
+        if subject.find_fault(name).is_plain_crash and (not choice.crash or name not in ("kill", choice.crash)):
+            continue
+        extended = choice.add("scenarios", name)
+        is_possible = weigh(subject, extended, "scenarios") and weigh(subject, extended, "background")
+        if is_possible and subject.find_guarantees(choice.setup, subject.find_kinds(extended.faults)) == guarantees:
+            choice = extended
+    return set(choice.scenarios)
 
 
 def _constraint(fields: str, reason: str, *, factor: float = 0.0, is_reported: bool = False) -> Callable[[Rule], Rule]:
@@ -134,6 +172,8 @@ def _large_values_on_shared_servers(subject: Subject, choice: Choice) -> bool:
 def _unsupported_option(subject: Subject, choice: Choice) -> bool:
     option, _ = choice.options[-1]
     operation = subject.tests[choice.workload].workload.operation_by_option.get(option)
+    if operation == "delete" and subject.supported is None and not subject.served_sizes:
+        return False  # a run omits it unless the client offers it
     return operation is not None and operation not in (subject.supported or ())
 
 
@@ -169,11 +209,6 @@ def _option_against_contention(subject: Subject, choice: Choice) -> bool:
 @_constraint("configuration", "weaker guarantees allow the anomalies of contention", factor=RARE)
 def _weak_contention(subject: Subject, choice: Choice) -> bool:
     return choice.contention and choice.configuration != subject.plainest.configuration
-
-
-@_constraint("pace", "clients cannot race while the cluster is down")
-def _interrupted_contention(_subject: Subject, choice: Choice) -> bool:
-    return choice.contention and choice.pace != CALM
 
 
 # ── crash points and follow-ups ──────────────────────────────────────────────────────────────────────────────────────
@@ -257,12 +292,6 @@ def _infeasible_fault(subject: Subject, choice: Choice) -> bool:
     return any(name not in feasible for name in (choice.background, *choice.scenarios) if name)
 
 
-@_constraint("scenarios", "its timing is a guess until a run has served", factor=RARE)
-def _unmeasured_timing(subject: Subject, choice: Choice) -> bool:
-    name = choice.scenarios[-1]
-    return name in SCENARIOS and name not in FIRST_SCENARIOS and not subject.served_sizes and not subject.is_simulated
-
-
 @_constraint("scenarios", "an application's first run tests its drivers and pools")
 def _connections_untried(subject: Subject, choice: Choice) -> bool:
     is_due = BREAK_CONNECTIONS in subject.scenarios and not subject.served_sizes and not subject.plan.scenarios
@@ -290,7 +319,7 @@ def _pause_of_single_node(subject: Subject, choice: Choice) -> bool:
 
 @_constraint("scenarios", "it does not cause the phase that the crash points wait for")
 def _other_phase(subject: Subject, choice: Choice) -> bool:
-    if choice.crash_phase in ("", SERVING):
+    if choice.crash_phase in ("", SERVING) or has_bursts(subject, choice):
         return False
     return subject.find_scenario(choice.scenarios[-1]).causes != choice.crash_phase
 
@@ -301,6 +330,12 @@ def _other_phase(subject: Subject, choice: Choice) -> bool:
 def _fault_against_crash_points(subject: Subject, choice: Choice) -> bool:
     kinds = subject.list_faults(choice.faults) if choice.crash_phase else []
     return any(TRACER in kind.uses or (kind.is_condition and subject.blocks_crashes(kind)) for kind in kinds)
+
+
+@_constraint("scenarios background", "setting a clock stops the process, and strace may exit if it is killed just then")
+def _clocks_with_crash_points(subject: Subject, choice: Choice) -> bool:
+    kinds = subject.list_faults(choice.faults) if choice.crash_phase and not subject.is_simulated else []
+    return any(kind.effect == "shifts clocks" for kind in kinds)
 
 
 @_constraint("scenarios", "no server guarantees to survive a crash while it first creates its files")
@@ -361,56 +396,52 @@ def _slow_links_with_crash_points(subject: Subject, choice: Choice) -> bool:
     return sets_links and bool(choice.crash_phase) and not subject.is_simulated
 
 
-# ── pace and load ────────────────────────────────────────────────────────────────────────────────────────────────────
+# ── bursts and load ──────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-@_constraint("pace", "servers must serve for a while to reach their crash points")
-def _no_time_to_serve(_subject: Subject, choice: Choice) -> bool:
-    return choice.crash_phase == SERVING and choice.pace == FAST
+@_constraint("scenarios", "the bursts have it anyway", factor=RARE)
+def _redundant_beside_bursts(subject: Subject, choice: Choice) -> bool:
+    return choice.scenarios[-1] in BURST_FAULTS and has_bursts(subject, choice)
 
 
-@_constraint("pace", "only the crash points of elections are reached more often with more faults", factor=0.2)
-def _little_time_to_serve(_subject: Subject, choice: Choice) -> bool:
-    return choice.crash_phase == SERVING and choice.pace == STEADY
+@_constraint("background", "the first runs measure the usual speed of the system")
+def _background_too_early(subject: Subject, choice: Choice) -> bool:
+    return bool(choice.background) and not subject.served_sizes and not subject.is_simulated
 
 
-@_constraint("pace", "a node that has lost its data or its role must catch up before the next fault")
-def _no_time_to_rebuild(subject: Subject, choice: Choice) -> bool:
-    kinds = subject.list_faults(choice.scenarios)
-    loses_data = not subject.keeps_data(choice.setup) and any(kind.facts.crashes for kind in kinds)
-    loses_role = any(kind.changes_members or kind.effect == "fails over" for kind in kinds)
-    return choice.pace == FAST and (loses_data or loses_role)
+@_constraint("crash_phase", "beside bursts, crash points take only a part of the run", factor=0.4)
+def _bursts_without_crash_points(subject: Subject, choice: Choice) -> bool:
+    return not choice.crash_phase and has_bursts(subject, choice)
 
 
-@_constraint("pace", "with slow syncs, hardly a write would succeed between the faults")
-def _no_time_to_sync(subject: Subject, choice: Choice) -> bool:
-    return choice.pace == FAST and any(kind.family == "disk" for kind in subject.list_faults([choice.background]))
+@_constraint("options", "long runs are few, so each should send all that the clients support", factor=0.15)
+def _unmixed_long_run(subject: Subject, choice: Choice) -> bool:
+    option, value = choice.options[-1]
+    workload = subject.tests[choice.workload].workload
+    preferred = workload.mixed_options.get(option, workload.hunt_options[option][0])
+    return value != preferred and is_long(subject, choice)
 
 
-@_constraint("pace", "the servers were running before the hunt, and may need time to reconnect", is_reported=True)
-def _fast_pace_on_users_servers(subject: Subject, choice: Choice) -> bool:
-    return choice.pace == FAST and subject.test.environment.attaches
+@_constraint("rate concurrency", "clients speed up at each burst, and more load would displace faults", factor=0.15)
+def _busy_long_run(subject: Subject, choice: Choice) -> bool:
+    is_busy = choice.rate >= subject.plan.rate or choice.concurrency > subject.plan.concurrency
+    return is_busy and is_long(subject, choice)
 
 
-@_constraint("rate", "too few operations would succeed between the faults")
+@_constraint("rate", "too few operations would succeed between the crash points")
 def _starved_run(subject: Subject, choice: Choice) -> bool:
-    has_little_time = choice.pace == FAST or bool(choice.crash_phase)
-    return has_little_time and choice.rate < min(subject.plan.rate, BUSY_RATE_MIN)
+    return bool(choice.crash_phase) and choice.rate < min(subject.plan.rate, BUSY_RATE_MIN)
 
 
 @_constraint("rate", "contention, snapshots and compactions need many writes")
 def _too_few_writes(subject: Subject, choice: Choice) -> bool:
-    return choice.rate < subject.plan.rate and _needs_many_writes(subject, choice)
+    needs_many_writes = choice.contention or (choice.crash_phase == SERVING and not has_bursts(subject, choice))
+    return needs_many_writes and choice.rate < subject.plan.rate
 
 
 @_constraint("rate", "races need a high rate", factor=RARE)
 def _too_slow_to_race(subject: Subject, choice: Choice) -> bool:
     return choice.contention and choice.rate <= subject.plan.rate and not subject.is_simulated
-
-
-def _needs_many_writes(subject: Subject, choice: Choice) -> bool:
-    causes = [subject.find_scenario(name).causes for name in choice.scenarios] if subject.uses_scenarios else []
-    return choice.contention or choice.crash_phase == SERVING or CATCH_UP in causes
 
 
 @_constraint("concurrency", "a few clients cannot send that much")

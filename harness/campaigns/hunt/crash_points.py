@@ -18,6 +18,7 @@ from msgspec.structs import replace
 
 from splitbrain.harness.campaigns.hunt.sampler import Draw, Sampler
 from splitbrain.harness.faults.catalogue import find_fault
+from splitbrain.harness.faults.crash_points import IN_A_ROW_MAX
 from splitbrain.plan.script import (
     CREATE,
     NEXT_SYNC,
@@ -58,8 +59,7 @@ LATER_S: Final = 0.3
 CALL_WEIGHTS: Final = {"rename": 1.0, CREATE: 1.6, "truncate": 0.9, "remove": 0.6, "sync": 0.4}
 FREQUENT_SHARE: Final = 0.3
 """Frequent calls, such as the sync of the log, get at least this fraction of the other weights. Those are races."""
-DOWNTIME_SHARE: Final = 0.1
-"""How long a crashed server stays down, as a fraction of the time between two crashes."""
+DOWNTIME_S: Final = 0.05
 NAMING_CALLS: Final = (CREATE, "rename")
 RARE_MAX: Final = 15
 """Calls that no run has made more often are armed from the start, since they may not recur."""
@@ -126,7 +126,7 @@ class CrashPointCatalog:
                 frequent calls would always come first. So these get at most their share of the time.
         """
         gap_s = length_s / (count + 1)
-        crash = PlannedFault(kind=kind, target=next(iter(targets)), duration_s=round(DOWNTIME_SHARE * gap_s, 3))
+        crash = PlannedFault(kind=kind, target=next(iter(targets)), duration_s=DOWNTIME_S)
         faults = []
         if self.runs and not self._is_simulated:
             for event in NAMING_CALLS:
@@ -146,6 +146,8 @@ class CrashPointCatalog:
             if not point.file and phase not in PHASES:  # or a routine call of the serving node would come first
                 trigger = self._limit_to_new(trigger)
             at_s = (position + random.uniform(0.4, 0.8)) * gap_s
+            if phase == START:  # each of a group causes the start for the next, so no election is needed in between
+                at_s = (position - position % IN_A_ROW_MAX + 0.5) * gap_s
             if self._is_frequent(point) and has_rare_calls:
                 if at_s < next_frequent_s:
                     continue
@@ -153,7 +155,9 @@ class CrashPointCatalog:
             if self._may_come_once(point) and point not in armed:
                 at_s = 0.0
             armed.add(point)
-            faults.append(replace(crash, after=trigger, target=target, at_s=round(at_s, 3)))
+            faults.append(
+                replace(crash, after=trigger, target=crash.target if phase == START else target, at_s=round(at_s, 3))
+            )
         return [replace(fault, draw=random.getrandbits(32)) for fault in faults]
 
     def _limit_to_new(self, trigger: Trigger) -> Trigger:

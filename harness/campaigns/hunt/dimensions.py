@@ -17,7 +17,6 @@ import msgspec
 from splitbrain.harness.campaigns.hunt.lengths import SCENARIOS_MAX
 from splitbrain.harness.campaigns.hunt.subject import NO_FAULTS, Options, Setup, Subject
 from splitbrain.harness.clients.choices import ChoicePlaceholder, find_choices
-from splitbrain.harness.faults.fault import FaultKind
 from splitbrain.harness.faults.process import PAUSE
 from splitbrain.harness.faults.schedule.scenarios import MINOR, SCENARIOS
 from splitbrain.harness.planning.default_faults import FIRST_SCENARIOS
@@ -26,16 +25,16 @@ from splitbrain.harness.planning.resolve import MAXIMA
 from splitbrain.interfaces.clients import SLOW_REQUEST
 from splitbrain.interfaces.protocols import CLIENTS
 from splitbrain.plan import Setting
-from splitbrain.plan.script import CATCH_UP, PHASES, SERVING, START
+from splitbrain.plan.script import PHASES, SERVING, START
 from splitbrain.verdicts.hunt import Column
 
 USUAL_SIZE: Final = 6.0
-SIZES: Final = {1: 1.8, 3: 2.0, 5: 0.5}
+SIZES: Final = {1: 2.3, 3: 2.0, 5: 0.5}
 """A single node has no replica that could hide what its disk has lost."""
 WORKLOADS: Final = {
-    "append": 5.5,
-    "register": 3.0,
-    "txn": 4.0,
+    "append": 7.0,
+    "register": 7.0,
+    "txn": 5.0,
     "counter": 0.8,
     "set": 0.7,
     "session": 0.5,
@@ -47,8 +46,8 @@ WORKLOADS: Final = {
     "long-fork": 0.3,
     "ids": 0.2,
 }
-"""A list shows every lost write and every duplicate, while an overwritten register hides both."""
-OTHER_WORKLOAD: Final = 3.0
+"""A list shows every lost write and every duplicate. Registers add deletes, compare-and-sets and the largest values."""
+OTHER_WORKLOAD: Final = 5.5
 """The weight of any other workload, such as `watch`. It tests a part of a system that those above do not touch."""
 STRONGEST: Final = 5.0
 DEFAULT: Final = 1.5
@@ -61,7 +60,7 @@ RICH_DATA_SHARE: Final = 0.5
 """The fraction of runs with an option that only adds to what servers store, such as deletes or large values."""
 PREFERRED_SETTING: Final = 2.0
 """The weight of the first value in a system's `hunt_options`. Each other value has 1."""
-CRASH_PHASES: Final = {"": 10.0, SERVING: 3.0, START: 1.0, CATCH_UP: 0.6}
+CRASH_PHASES: Final = {"": 10.0, SERVING: 3.0, START: 1.0}
 MAINTENANCE: Final = 1.5
 """The weight of crash points in an operation of the product, such as a compaction."""
 SCENARIO_COUNTS: Final = {SCENARIOS_MAX: 1.4, 2: 1.0, 1: 0.6}
@@ -73,17 +72,23 @@ BASIC_FAULT: Final = 2.5
 """The weight of a single partition, kill, pause or power loss. Its trials are short, and vary most."""
 DISK_ERRORS: Final = 8.0
 """The weight of all disk errors together. They need a follow-up and rule out crash points, so few runs can have one."""
-NO_CRASH: Final = 0.6
-"""The weight of a run without follow-ups. Each type of crash has 1."""
-NO_BACKGROUND: Final = 5.0
+BURST_FAULTS: Final = {
+    "partition": 3.5,
+    "kill": 1.7,
+    "power": 1.4,
+    "clog": 1.2,
+    "pause": 1.2,
+    "latency": 0.8,
+    "disk-failed-write": 1.4,
+    "disk-failed-sync": 0.3,
+}
+"""The fault types that take only milliseconds to inject and to heal, with their weights in bursts (`trials.py`)."""
+CRASHES: Final = {"power": 2.5, "kill": 1.0, "": 0.25}
+"""The weight of the most severe crash of a run. Runs without one keep their damage in memory."""
+NO_BACKGROUND: Final = 7.0
 """The weight of a run without a background fault. Each group of them, such as the clock faults, has 1."""
 SLOW_LINKS: Final = 2.0
 """The weight of latency as a background fault. It widens every race between nodes, and the cluster keeps serving."""
-FAST: Final = "fast"
-STEADY: Final = "steady"
-CALM: Final = "calm"
-PACES: Final = {STEADY: 2.5, FAST: 6.0, CALM: 0.5}
-"""How soon the next scenario follows a recovery (`trials.py`)."""
 SIMULATED_RATES: Final = {1.0: 4.0, 3.0: 3.0, 0.05: 0.8, 10.0: 0.3}
 REAL_RATES: Final = {1.0: 3.0, 0.25: 9.0, 3.0: 0.8, 15.0: 0.6, 0.05: 1.0}
 """Multiples of the usual rate. Races and snapshots need a high one; nearly equal logs need a very low one. Real
@@ -125,7 +130,6 @@ class Choice(msgspec.Struct, frozen=True, kw_only=True):
     scenario_count: int = 1
     scenarios: tuple[str, ...] = ()
     background: str = ""
-    pace: str = STEADY
     scheduler: str = ""
 
     @classmethod
@@ -173,7 +177,7 @@ class Dimension:
 
 def list_dimensions(subject: Subject, length_s: float) -> list[Dimension]:
     """List the dimensions that the user has left open, for runs of about this length."""
-    crashes = [kind for kind in sorted(subject.plan.nemesis) if subject.find_fault(kind).is_plain_crash]
+    crashes = {kind: weight for kind, weight in CRASHES.items() if kind in subject.plan.nemesis}
     chooses_scheduler = subject.is_simulated and "scheduler" not in subject.plan.world
     dimensions = [
         _dimension("nodes", _weigh_sizes(subject)),
@@ -181,11 +185,10 @@ def list_dimensions(subject: Subject, length_s: float) -> list[Dimension]:
         _dimension("contention", CONTENTION),
         _weigh_configurations(subject),
         _dimension("crash_phase", _weigh_crash_phases(subject) if crashes else {}),
-        _dimension("crash", {"": NO_CRASH} | dict.fromkeys(crashes, 1.0) if crashes else {}),
+        _dimension("crash", crashes | {"": CRASHES[""]} if crashes else {}),
         _dimension("scenario_count", SCENARIO_COUNTS),
         _dimension("scenarios", {name: _weigh_fault(subject, name) for name in subject.scenarios}),
         _dimension("background", _weigh_backgrounds(subject)),
-        _dimension("pace", PACES if subject.uses_scenarios else {}),
         *_list_settings(subject),
         *_list_workload_options(subject),
         *_list_loads(subject, length_s),
@@ -197,11 +200,6 @@ def list_dimensions(subject: Subject, length_s: float) -> list[Dimension]:
 def label(name: str, value: Setting, workload: str = "") -> Column:
     """Return the report label of a value."""
     return Column(name=name.replace("_", "-"), value=format_value(value), workload=workload)
-
-
-def is_basic(kind: FaultKind) -> bool:
-    """Whether a fault type is the partition, the kill, the pause or the power loss."""
-    return kind.is_instant or kind is PAUSE
 
 
 def _dimension(field: str, weights: Mapping[Any, float]) -> Dimension:
@@ -250,7 +248,7 @@ def _weigh_fault(subject: Subject, name: str) -> float:
     if name in SCENARIOS:
         return SCENARIOS[name].weight * (PRODUCTIVE if name in FIRST_SCENARIOS else 1.0)
     kind = subject.find_fault(name)
-    if is_basic(kind):
+    if kind.is_instant or kind is PAUSE:
         return BASIC_FAULT
     if kind.damage == "until restarted" and subject.uses_scenarios:
         return DISK_ERRORS / sum(other.damage == kind.damage for other in subject.list_faults(subject.scenarios))

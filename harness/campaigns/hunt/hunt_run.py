@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import statistics
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import ClassVar, Final
@@ -19,7 +20,6 @@ from splitbrain.harness.campaigns.hunt.liveness import (
     follow_up_hang,
     with_recovery_limit,
 )
-from splitbrain.harness.campaigns.hunt.novelty import find_features
 from splitbrain.harness.campaigns.hunt.sampler import Draw
 from splitbrain.harness.campaigns.hunt.states import find_states
 from splitbrain.harness.campaigns.hunt.time_use import Stopwatch
@@ -150,12 +150,12 @@ class HuntRunFacts:
             none.
         crashes: Descriptions of the crashes that took effect.
         states: The states that it reached (`states.py`).
-        features: The input for measuring novelty (`novelty.py`).
         missing: The required guarantees that it did not test, each with its advice.
         limits, warnings: Its coverage gaps and its warnings: a sentence for each `CoverageGap.rule`.
         has_served: Whether any operation succeeded.
         rejects_size: Whether no operation succeeded with a number of nodes that the hunt had chosen.
         operations, faults: How many operations clients sent, and how many faults count (`count_faults`).
+        restart_s: As in `Costs`; 0 without a crash.
         profile, file_operations: Its measurements of the system.
         supported: The `f` values that the clients understand; None if they have not declared any.
         was_false_positive: Whether it ended early at a violation that the checkers did not confirm.
@@ -171,7 +171,6 @@ class HuntRunFacts:
     unfinished: str = ""
     crashes: tuple[str, ...] = ()
     states: frozenset[str] = frozenset()
-    features: frozenset[str] = frozenset()
     missing: Mapping[str, str] = field(default_factory=dict)
     limits: Mapping[str, str] = field(default_factory=dict)
     warnings: Mapping[str, str] = field(default_factory=dict)
@@ -179,6 +178,7 @@ class HuntRunFacts:
     rejects_size: bool = False
     operations: int = 0
     faults: int = 0
+    restart_s: float = 0.0
     profile: Profile = field(default_factory=Profile)
     file_operations: tuple[FileOperation, ...] = ()
     supported: frozenset[str] | None = None
@@ -270,7 +270,7 @@ class HuntRun(PlannedRun[HuntRunFacts]):
 
         rest = decide_for_search(finished.result)
         outcome = rest.outcome
-        events = finished.history.events if finished.history else ()
+        events = list(finished.history.events) if finished.history else []  # or each pass would decode them again
         effective_faults = _name_effective_faults(self.plan, events)
         was_stopped = any(op.f in (ENDED_EARLY, INTERRUPTED) for op in events)
         difference = ""
@@ -283,13 +283,13 @@ class HuntRun(PlannedRun[HuntRunFacts]):
             unfinished="" if self.is_simulated else _name_unfinished(self.plan, events),
             crashes=describe_effective_crashes(self.plan, events),
             states=find_states(finished),
-            features=find_features(finished),
             limits={gap.rule: gap.detail for gap in finished.result.gaps if not gap.is_warning},
             missing={row.guarantee: row.advice for row in finished.result.guarantees if row.is_missing},
             warnings={gap.rule: gap.detail for gap in finished.result.gaps if gap.is_warning},
             has_served=finished.result.counts.ok > 0,
             operations=finished.result.counts.operations,
             faults=count_faults(events),
+            restart_s=_measure_restart_s(events),
             profile=learn_profile(events),
             file_operations=finished.file_operations,
             supported=test.clients.find_operations(),
@@ -389,6 +389,15 @@ def count_faults(events: Sequence[Op]) -> int:
         elif op.type == "ok" and op.process != NEMESIS and may_write(op):
             has_new_writes = True
     return count
+
+
+def _measure_restart_s(events: Sequence[Op]) -> float:
+    times_ns = [
+        crash.injected_ns - crash.start_ns + crash.stop_ns - crash.healing_ns
+        for crash in fault_windows(events)
+        if crash.facts.crashes and crash.stop_ns
+    ]
+    return statistics.median(times_ns or [0]) / 1e9
 
 
 def _name_unfinished(plan: Plan, events: Sequence[Op]) -> str:

@@ -36,6 +36,8 @@ SERVICE_S_MIN: Final = 5.0
 SERVICE_MARGIN: Final = 3.0
 LONGEST_TIMEOUT_S: Final = 10.0
 LONGEST_RUN_S: Final = 60.0
+CHEAP_RESTART_S: Final = 0.5
+CRASH_SHARE_MIN: Final = 0.2
 
 
 class Costs(NamedTuple):
@@ -44,20 +46,27 @@ class Costs(NamedTuple):
     Attributes:
         run_s: For a run, however short it is.
         fault_s: To inject and heal a fault, and to serve again.
+        restart_s: To crash servers and start their processes again.
     """
 
     run_s: float = 0.0
     fault_s: float = 0.0
+    restart_s: float = 0.0
+
+    @property
+    def crash_share(self) -> float:
+        """The fraction of the usual crashes that a run with bursts gets, so that they leave time for other faults."""
+        return max(CRASH_SHARE_MIN, CHEAP_RESTART_S / max(CHEAP_RESTART_S, self.restart_s))
 
 
-PRODUCT_COSTS: Final = Costs(fault_s=1.5)
+PRODUCT_COSTS: Final = Costs(fault_s=1.5, restart_s=2.0)
 """The guess for a built-in product, until a run is measured."""
 
 
-def measure_costs(seconds: Mapping[str, float], faults: int) -> Costs:
+def measure_costs(seconds: Mapping[str, float], faults: int, restart_s: float) -> Costs:
     """Derive the costs of a run from its `time_use` and its number of faults."""
     run_s = sum(seconds.get(PHASES[phase], 0.0) for phase in ("provision", "set up", "recover", "tear down"))
-    return Costs(run_s, (seconds.get(CHANGING, 0.0) + seconds.get(AWAITING_SERVICE, 0.0)) / max(1, faults))
+    return Costs(run_s, (seconds.get(CHANGING, 0.0) + seconds.get(AWAITING_SERVICE, 0.0)) / max(1, faults), restart_s)
 
 
 def choose_length_s(profile: Profile, costs: Costs, scenarios: int, *, elect_s: float, is_single: bool) -> float:

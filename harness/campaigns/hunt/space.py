@@ -24,7 +24,7 @@ from splitbrain.verdicts.hunt import Column
 
 GRID_FIELDS: Final = ("workload", "nodes", "settings")
 """The dimensions against which reports show each fault."""
-LISTED_FIELDS: Final = (*GRID_FIELDS, "rate", "concurrency", "pace", "crash", "options")
+LISTED_FIELDS: Final = (*GRID_FIELDS, "rate", "concurrency", "crash", "options")
 """The dimensions whose values reports list. Faults have rows instead."""
 ALWAYS_NAMED: Final = ("workload", "settings", "rate")
 """The dimensions that the description of a run names even if they have their plain value."""
@@ -52,8 +52,12 @@ class Space:
                 weights[column] = value.weight * factor
         return weights
 
-    def sample(self, sampler: Sampler, random: Random, *, is_plain: bool = False) -> tuple[Choice, list[Draw]]:
+    def sample(
+        self, sampler: Sampler, random: Random, *, is_plain: bool = False, is_early: bool = False
+    ) -> tuple[Choice, list[Draw]]:
         """Sample a point. A plain one has the first value of each dimension, apart from its scenarios.
+
+        An early one squares the weights of long runs. A short hunt has too few of them for rare values.
 
         Raises:
             PlanError: The client supports no workload.
@@ -67,6 +71,8 @@ class Space:
             is_scenario = dimension.field == "scenarios"
             for _ in range(choice.scenario_count if is_scenario else 1):
                 if weights := self.weigh(dimension, choice):
+                    if is_early and not is_scenario and constraints.is_long(self.subject, choice):
+                        weights = {column: weight**2 for column, weight in weights.items()}
                     column = sampler.draw(weights, draws, None if is_plain and not is_scenario else random)
                     choice = choice.add(dimension.field, dimension.values[column].content)
         return choice, draws
@@ -134,7 +140,7 @@ class Space:
         summary = self.subject.find_fault(name).summary
         if not self.subject.uses_scenarios or name in self.subject.backgrounds:
             return name, summary
-        return f"single {name_fault(name)}", f"One {name_fault(name)}, with a sampled target and duration: {summary}."
+        return name_fault(name), f"Alone or first in a burst, with a sampled target and duration: {summary}."
 
     # ── what is not tested ───────────────────────────────────────────────────────────────────────────────────────────
 

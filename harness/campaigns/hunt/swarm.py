@@ -9,13 +9,13 @@ from typing import Final
 from msgspec.structs import replace
 
 from splitbrain.harness.campaigns.hunt import lengths
+from splitbrain.harness.campaigns.hunt.constraints import has_bursts, is_long
 from splitbrain.harness.campaigns.hunt.crash_points import TARGETS, CrashPointCatalog
 from splitbrain.harness.campaigns.hunt.dimensions import Choice, label
 from splitbrain.harness.campaigns.hunt.hunt_run import HuntRunFacts, Sample
-from splitbrain.harness.campaigns.hunt.novelty import RECENT_RUNS, Novelty
 from splitbrain.harness.campaigns.hunt.sampler import Sampler
 from splitbrain.harness.campaigns.hunt.space import Space
-from splitbrain.harness.campaigns.hunt.states import ReachedStates
+from splitbrain.harness.campaigns.hunt.states import describe_unreached
 from splitbrain.harness.campaigns.hunt.subject import Options, Subject
 from splitbrain.harness.campaigns.hunt.time_use import PHASES
 from splitbrain.harness.campaigns.hunt.trials import Trials
@@ -28,23 +28,26 @@ from splitbrain.interfaces.clients import LARGE_VALUE
 from splitbrain.interfaces.protocols import TRACER
 from splitbrain.plan import Plan
 from splitbrain.plan.plan import Fields
-from splitbrain.plan.script import SAME_NODE, PlannedFault
+from splitbrain.plan.script import CATCH_UP, SAME_NODE, SERVING, START, PlannedFault
 from splitbrain.randomness.streams import Random, Streams
 from splitbrain.workloads.data import VALUE_BYTES
 
 LARGE_VALUE_TRIES: Final = 5
 PCT_DEPTHS: Final = (2, 3, 4)
-NEW_BEHAVIOR_COST: Final = 0.5
+EARLY_RUNS: Final = 10
+RECENT_RUNS: Final = 8
 SKIPPED_COST: Final = 0.2
 NO_VERDICT_COST: Final = 3.0
 FINDING_COST: Final = 4.0
-"""What the sampler is charged for a run, in usual runs. So it returns to new behavior and to faults that did not get
+"""What the sampler is charged for a run, in usual runs. So it returns to faults that did not get
 their turn, and moves away from what gives no verdict, or a finding that the hunt then has."""
 OPERATION_S: Final = 0.006
 """The CPU cost of one operation, in seconds of run time. Concurrent runs share the CPUs."""
 EFFORT_RANGE: Final = (0.5, 3.0)
 """A real run is charged for its seconds and operations, relative to the recent runs and within this range."""
-WATCHED_RUN_S: Final = 30.0
+CRASH_SHARES: Final = {SERVING: 0.15, START: 0.15, CATCH_UP: 0.1}
+"""The fraction of a run with bursts that the crash points of each phase get."""
+WATCHED_RUN_S: Final = 15.0
 """The first runs, and those this long, are checked while they execute. In others, that costs more than it saves."""
 
 
@@ -68,8 +71,7 @@ class Swarm:
         self._sampler = Sampler()
         self._crash_points = CrashPointCatalog(is_simulated=self.subject.is_simulated)
         self._crash_targets = [SAME_NODE] if self.subject.spares_majority else list(TARGETS)
-        self._states = ReachedStates()
-        self._novelty = Novelty()
+        self._states: set[str] = set()
         self._runs = 0
         self._served_runs = 0
         self._set_up_s = 0.0  # the longest of a run that served
@@ -91,7 +93,7 @@ class Swarm:
         return lengths.PRODUCT_COSTS if is_product else lengths.Costs()
 
     def choose_length_s(self, choice: Choice | None = None) -> float:
-        """Return the length of the main phase for a choice; without one, the longest that the next run can have."""
+        """Return the length of the main phase that the scenarios of a choice need; without one, of any choice."""
         if "time_limit_s" in self.subject.fields:
             return self.plan.time_limit_s
         scenarios = len(choice.scenarios) if choice and self.subject.uses_scenarios else lengths.SCENARIOS_MAX
@@ -114,10 +116,15 @@ class Swarm:
         subject = self.subject
         self._runs += 1
         random = Streams(seed).stream("swarm")
-        choice, draws = self.space.sample(self._sampler, random, is_plain=self._runs == 1)
+        choice, draws = self.space.sample(
+            self._sampler, random, is_plain=self._runs == 1, is_early=self._runs <= EARLY_RUNS
+        )
         test, choice = self._resolve(choice)
-        if "time_limit_s" not in subject.fields:
+        # The first run stays short, since the others need what it learns.
+        if self._runs == 1 or "time_limit_s" in subject.fields or not is_long(subject, choice):
             length_s = min(length_s, self.choose_length_s(choice))
+        elif length_s > 1.5 * lengths.LONGEST_RUN_S:  # otherwise the rest would be too short for another run
+            length_s = lengths.LONGEST_RUN_S
 
         plan = _with_settings(reopen(test.plan, subject.typed_options), choice)
         plan = replace(plan, seed=seed, time_limit_s=length_s, rate=choice.rate, concurrency=choice.concurrency)
@@ -139,9 +146,12 @@ class Swarm:
 
         is_new_size = not subject.is_simulated and plan.nodes not in {self.plan.nodes, *subject.served_sizes}
         limit_s = lengths.limit_service_s(self.profile, self._set_up_s, plan.nodes / self.plan.nodes)
+        tried = [
+            fault.scenario.partition("#")[0] for fault in plan.faults or () if fault.scenario and subject.uses_scenarios
+        ]
         columns, usual = self.space.label(choice)
         return plan, Sample(
-            faults=choice.scenarios,
+            faults=tuple(dict.fromkeys([*choice.scenarios, *tried])),
             conditions=(choice.background,) if choice.background else (),
             crashes=tuple(dict.fromkeys(map(describe_fault, crashes))),
             columns=tuple(columns),
@@ -176,19 +186,25 @@ class Swarm:
     def _sample_crashes(self, choice: Choice, length_s: float, random: Random) -> list[PlannedFault]:
         if not choice.crash_phase:
             return []
-        count = lengths.count_crashes(self.profile, choice.crash_phase, length_s, choice.nodes)
-        return self._crash_points.sample(
-            choice.crash, choice.crash_phase, self._crash_targets, count, length_s, random, crash_s=self._costs.fault_s
-        )
+        shares = {choice.crash_phase: 1.0}
+        if is_long(self.subject, choice):
+            shares = {phase: share * self._costs.crash_share for phase, share in CRASH_SHARES.items()}
+        elif has_bursts(self.subject, choice):
+            shares = CRASH_SHARES | shares
+        crashes = []
+        for phase, share in shares.items():
+            count = lengths.count_crashes(self.profile, phase, share * length_s, choice.nodes)
+            crashes += self._crash_points.sample(
+                choice.crash, phase, self._crash_targets, count, length_s, random, crash_s=self._costs.fault_s
+            )
+        return crashes
 
     def _with_faults(self, plan: Plan, choice: Choice, crashes: list[PlannedFault], random: Random) -> Plan:
         subject = self.subject
-        has_other_tracer = any(TRACER in kind.uses for kind in subject.list_faults(choice.faults))
-        if crashes or (self._runs == 1 and self.space.list_crash_phases() and not has_other_tracer):
+        if crashes or (self._runs == 1 and self._may_watch_files(choice)):
             plan = replace(plan, watch_files=True)
         if subject.uses_scenarios:
-            lag_writes = self._states.choose_lag_writes(self.test.system, plan)
-            trials = Trials(subject, choice, plan, self.profile, random, lag_writes).list_faults()
+            trials = Trials(subject, choice, plan, self.profile, random, self._costs.crash_share).list_faults()
             return replace(plan, faults=(*trials, *crashes), scenarios=(), combine=True)
         if crashes:
             return replace(plan, faults=tuple(crashes))
@@ -197,13 +213,21 @@ class Swarm:
         may_keep_target = "target" in subject.fixed_fields or subject.keeps_data(choice.setup)
         return replace(plan, nemesis=choice.scenarios, target=plan.target if may_keep_target else "one")
 
+    def _may_watch_files(self, choice: Choice) -> bool:
+        subject = self.subject
+        has_conflict = any(
+            TRACER in kind.uses or kind.effect == "shifts clocks" for kind in subject.list_faults(choice.faults)
+        )
+        may_have_disk_errors = is_long(subject, choice)
+        return bool(self.space.list_crash_phases()) and not has_conflict and not may_have_disk_errors
+
     # ── learning ─────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def learn(self, plan: Plan, sample: Sample, facts: HuntRunFacts, *, is_decided: bool) -> None:
         """Update what is known of the system from the result of a run."""
         subject = self.subject
         self.profile = self.profile.merge(facts.profile)
-        self._states.learn(facts.states)
+        self._states |= facts.states
         self._served_runs += facts.has_served
         self._has_opened_clients |= facts.operations > 0
         self._may_stop_early &= not facts.was_false_positive
@@ -214,7 +238,7 @@ class Swarm:
         if plan.watch_files and facts.operations and not facts.is_caused_by_tracer:
             self._crash_points.learn(facts.file_operations)
         if facts.time_use and facts.has_served:
-            costs = lengths.measure_costs(facts.time_use, facts.faults)
+            costs = lengths.measure_costs(facts.time_use, facts.faults, facts.restart_s or self._costs.restart_s)
             may_have_built_image = plan.seed == self.plan.seed
             self._recent_costs.append(costs._replace(run_s=0.0) if may_have_built_image else costs)
         if is_decided or facts.has_served:
@@ -233,7 +257,6 @@ class Swarm:
             self._sampler.charge(draw, (SKIPPED_COST if draw.value in skipped else cost) - 1)  # 1 is already paid
 
     def _measure_cost(self, facts: HuntRunFacts, *, is_decided: bool) -> float:
-        is_novel = self._novelty.add(facts.features | facts.states)
         if facts.rejects_size:
             return 0.0
         if facts.violations:
@@ -244,9 +267,7 @@ class Swarm:
             self._recent_efforts_s.append(effort_s)
             lowest, highest = EFFORT_RANGE
             cost = min(max(lowest, effort_s / statistics.median_low(self._recent_efforts_s)), highest)
-        if not is_decided:
-            return cost * NO_VERDICT_COST
-        return cost * NEW_BEHAVIOR_COST if is_novel else cost
+        return cost if is_decided else cost * NO_VERDICT_COST
 
     # ── for the report ───────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -262,7 +283,7 @@ class Swarm:
         sentences = self.space.describe_not_tested()
         if self.subject.uses_scenarios and self.subject.has_durable_setup:
             phases = self.space.list_crash_phases()
-            if unreached := self._states.describe_unreached(phases, has_followers=self.plan.nodes > 1):
+            if unreached := describe_unreached(self._states, phases, has_followers=self.plan.nodes > 1):
                 sentences.append(unreached)
         return sentences
 

@@ -30,7 +30,8 @@ USUAL_OUTAGE_NS: Final = SECOND_NS
 REST_DECAY: Final = 2 / 3
 """The fraction of an extra pause that carries over, so that long and short pauses do not alternate."""
 RESTED_WRITES: Final = 30
-"""How many writes a real cluster must acknowledge before an extra pause ends early."""
+RECOVERED_WRITES: Final = 8
+"""How many writes a real cluster must acknowledge before its first pause ends early, and before a later one does."""
 HIDDEN_ELECTION_SHARE: Final = 0.2
 """Where no leader can be seen, an election is assumed to take at least this fraction of the longest wait for one."""
 
@@ -129,7 +130,8 @@ class Pace(msgspec.Struct, frozen=True, kw_only=True):
         nodes = self.rest_nodes | {node}
         writing_nodes = max(self.writing_nodes, len(nodes))
         pace = replace(self, rest_writes=self.rest_writes + 1, rest_nodes=nodes, writing_nodes=writing_nodes)
-        has_worked = pace.rest_writes >= RESTED_WRITES and len(nodes) == writing_nodes
+        needed = RESTED_WRITES if self.recoveries <= 1 else RECOVERED_WRITES
+        has_worked = pace.rest_writes >= needed and len(nodes) == writing_nodes
         if has_worked and self.rested_ns is None:
             return replace(pace, rested_ns=now_ns)
         return pace

@@ -14,7 +14,6 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
-from functools import partial
 from typing import Final, Literal
 
 from msgspec.structs import replace
@@ -24,7 +23,7 @@ from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.faults.fault import sample_log_uniform
 from splitbrain.harness.faults.targets import DEPENDENCIES, VOTER
 from splitbrain.history.profile import Profile
-from splitbrain.plan.script import CATCH_UP, SAME_NODE, START, Cue, PlannedFault, Until
+from splitbrain.plan.script import SAME_NODE, START, Cue, PlannedFault, Until
 from splitbrain.randomness.streams import Random
 
 FAULTS_MAX: Final = 100_000
@@ -40,8 +39,6 @@ JUMP_MS: Final = (2_000.0, 30_000.0)
 """How far a clock jumps: further than a lease lasts."""
 MINOR: Final = 0.3
 """The weight of a scenario that adds little to the others."""
-LAG_WRITES: Final = 500
-"""By how many writes a follower must lag to need a snapshot, if nothing is known."""
 BREAK_CONNECTIONS: Final = "break-connections"
 CONNECTION_KINDS: Final = "lost-response truncated-response held-response lost-request client-delay client-reset"
 DISTURBANCE_S: Final = (2.0, 4.0)
@@ -60,12 +57,10 @@ class FaultMaker:
 
     Attributes:
         election_s: The time that an election takes.
-        lag_writes: By how many writes a follower must lag to need a snapshot.
     """
 
     election_s: float
     random: Random
-    lag_writes: int = LAG_WRITES
 
     def elections(self, low: float, high: float) -> float:
         """Sample a duration between `low` and `high` election times, log-uniformly. Returns seconds."""
@@ -100,25 +95,6 @@ class FaultMaker:
         duration_s = max(STALE_READS_S, self.elections(0.7, 1.5))
         return self.fault(kind, "leader", duration_s, until="served", cue=cue, at_s=at_s)
 
-    def lag(self, kind: str, *, share: float = 1.0, until: Until = "lagged") -> PlannedFault:
-        """Keep the first follower away until it needs a snapshot, or until it lags by a `share` of that."""
-        writes = math.ceil(share * self.lag_writes * self.random.uniform(1.0, 1.3))
-        return replace(self.fault(kind, "follower-1", self.elections(0.1, 0.3), until=until), writes=writes)
-
-    def promote_first_follower(self, wait: tuple[float, float]) -> list[PlannedFault]:
-        """Make the first follower the leader. `wait` is the range of election times that it gets to catch up before."""
-        # The other follower misses the last writes, so it cannot win the election.
-        duration_s = self.elections(0.5, 0.7)
-        rival = self.fault("partition", "follower-2", duration_s, cue="healed", at_s=self.elections(*wait))
-        return [rival, self.replace_leader("kill", at_s=self.elections(0.3, 0.4))]
-
-    def crash_in_turn(self, kind: str) -> list[PlannedFault]:
-        """Crash one node, a second one, and the rest. They restart in any order, and some may miss the election."""
-        faults = []
-        for target in (self.random.choice(("leader", "one", VOTER)), VOTER, "all"):
-            faults.append(self.fault(kind, target, self.elections(0.05, 4.0), at_s=self.elections(0.02, 0.5)))
-        return [*(replace(fault, until="last") for fault in faults[:-1]), faults[-1]]
-
 
 Chain = Callable[[FaultMaker], list[PlannedFault]]
 Suits = Literal["replicas", "services", "both"]
@@ -136,7 +112,6 @@ class Scenario:
         needs_disk: Whether a correct system survives it only if its nodes keep their data when they restart.
         nodes_min: The smallest cluster in which it makes sense.
         causes: The phase into which it puts a node, for crash points (`faults/phases.py`); "" for none.
-        is_for_hunts: Whether default runs leave it out.
         suits: Whether it is for replicas of one server, for services that have roles (`Plan.has_roles`), or for both.
     """
 
@@ -146,7 +121,6 @@ class Scenario:
     needs_disk: bool = False
     nodes_min: int = 1
     causes: str = ""
-    is_for_hunts: bool = False
     suits: Suits = "both"
 
 
@@ -162,7 +136,6 @@ def _scenario(
     needs_disk: bool = False,
     nodes_min: int = 2,
     causes: str = "",
-    is_for_hunts: bool = False,
     suits: Suits = "replicas",
 ) -> Callable[[Chain], Chain]:
     """Return a decorator that adds a function to SCENARIOS. `kinds` are separated by spaces."""
@@ -175,7 +148,6 @@ def _scenario(
             needs_disk=needs_disk,
             nodes_min=nodes_min,
             causes=causes,
-            is_for_hunts=is_for_hunts,
             suits=suits,
         )
         return build
@@ -289,7 +261,10 @@ def _restart_voter(maker: FaultMaker) -> list[PlannedFault]:
 def _lagging_successor(maker: FaultMaker) -> list[PlannedFault]:
     """Let a follower fall far behind and catch up, perhaps from a snapshot. Then make it the leader."""
     behind = maker.fault("kill", "follower-1", maker.elections(4.0, 8.0))
-    return [behind, *maker.promote_first_follower(wait=(2.0, 3.0))]
+    # The other follower misses the last writes, so it cannot win the election.
+    duration_s = maker.elections(0.5, 0.7)
+    rival = maker.fault("partition", "follower-2", duration_s, cue="healed", at_s=maker.elections(2.0, 3.0))
+    return [behind, rival, maker.replace_leader("kill", at_s=maker.elections(0.3, 0.4))]
 
 
 @_scenario("kill-in-partition", "partition kill", weight=0.6, needs_disk=True)
@@ -427,75 +402,11 @@ def _stale_after_restart(maker: FaultMaker) -> list[PlannedFault]:
     return [election, behind, restart, maker.replace_leader("pause", cue="healed", at_s=maker.elections(2.5, 3.5))]
 
 
-# ── nodes lag, catch up and recover ──────────────────────────────────────────────────────────────────────────────────
-
-_hunted_scenario = partial(_scenario, needs_disk=True, nodes_min=QUORUM_NODES, is_for_hunts=True)
-
-
-@_hunted_scenario("snapshot-successor", "partition kill", weight=1.5, causes=CATCH_UP)
-def _snapshot_successor(maker: FaultMaker) -> list[PlannedFault]:
-    """Keep a follower down until it needs a snapshot. Then make it the leader, so that clients read its data."""
-    return [maker.lag("kill"), *maker.promote_first_follower(wait=(3.0, 6.0))]
-
-
-@_hunted_scenario("snapshot-after-restart", "partition kill", weight=1.5, causes=CATCH_UP)
-def _snapshot_after_restart(maker: FaultMaker) -> list[PlannedFault]:
-    """Isolate a follower, and restart the others, which forget the entries before their last snapshot.
-
-    A leader often keeps thousands of older entries in its memory, and would send these instead of a snapshot.
-    """
-    behind = maker.lag("partition", share=0.5)
-    # The partition ends while all are down.
-    restart = maker.fault("kill", "all", maker.elections(0.3, 0.5), cue="lagged")
-    return [behind, restart]
-
-
-@_hunted_scenario("kill-in-catch-up", "partition kill", causes=CATCH_UP)
-def _kill_in_catch_up(maker: FaultMaker) -> list[PlannedFault]:
-    """Isolate a follower until it needs a snapshot. While it catches up, kill it, or the leader that sends."""
-    behind = maker.lag("partition")
-    target = maker.random.choice((SAME_NODE, "leader"))
-    return [
-        behind,
-        maker.fault("kill", target, maker.elections(0.05, 0.5), cue="healed", at_s=maker.elections(0.02, 1.0)),
-    ]
-
-
-@_hunted_scenario("uneven-lag", "partition pause kill")
-def _uneven_lag(maker: FaultMaker) -> list[PlannedFault]:
-    """Let one follower lag far and another a little, and kill the leader as both return. The latter must win."""
-    far = maker.lag("pause", share=sample_log_uniform(maker.random, (0.02, 0.5)), until="last")
-    near = maker.fault("partition", "follower-2", maker.elections(0.1, 0.3), until="last", cue="lagged")
-    return [far, near, maker.replace_leader("kill", at_s=maker.elections(0.05, 0.5))]
-
-
-@_hunted_scenario("kill-in-turn", "kill", weight=1.5)
-def _kill_in_turn(maker: FaultMaker) -> list[PlannedFault]:
-    """Kill the nodes one after another, so that their logs differ, and restart them in any order."""
-    return maker.crash_in_turn("kill")
-
-
-@_hunted_scenario("kill-in-recovery", "kill", weight=0.6, nodes_min=1, causes=START)
-def _kill_in_recovery(maker: FaultMaker) -> list[PlannedFault]:
-    """Kill a node, and twice more while it starts."""
-    faults = [maker.fault("kill", "one", maker.elections(0.05, 0.3))]
-    for _ in range(2):
-        faults.append(maker.fault("kill", SAME_NODE, duration_s=0.0, cue="healed", at_s=maker.elections(0.02, 1.0)))
-    return faults
-
-
-@_hunted_scenario("kill-in-membership-change", "membership kill", weight=0.6)
+@_scenario("kill-in-membership-change", "membership kill", weight=0.6, needs_disk=True, nodes_min=QUORUM_NODES)
 def _kill_in_membership_change(maker: FaultMaker) -> list[PlannedFault]:
     """Remove a follower, restart the leader, which must remember the change, and then re-add the follower."""
     removal = maker.fault("membership", "follower-1", maker.elections(3.0, 4.0), until="last")
     return [removal, maker.fault("kill", "leader", maker.elections(0.05, 0.3), at_s=maker.elections(0.01, 0.3))]
-
-
-@_hunted_scenario("kill-after-failed-write", "disk-failed-write kill", weight=0.0, nodes_min=1)
-def _kill_after_failed_write(maker: FaultMaker) -> list[PlannedFault]:
-    """Fail one write on every node, and kill all soon. A server that ignored the error had that data only in memory."""
-    failure = maker.fault("disk-failed-write", "all", maker.elections(0.1, 0.3))
-    return [failure, maker.fault("kill", "all", maker.elections(0.05, 0.3), cue="healed")]
 
 
 # ── an application loses the services behind it ──────────────────────────────────────────────────────────────────────
@@ -604,7 +515,7 @@ def list_feasible(kinds: Collection[str], *, nodes: int, keeps_data: bool, has_r
 
 
 def sample_scenarios(
-    names: Sequence[str], profile: Profile, length_s: float, random: Random, lag_writes: int = LAG_WRITES
+    names: Sequence[str], profile: Profile, length_s: float, random: Random
 ) -> tuple[PlannedFault, ...]:
     """Sample the faults of a run: more scenarios than fit, because their durations are unknown.
 
@@ -614,11 +525,10 @@ def sample_scenarios(
         names: The scenarios, as `find_scenario` takes them.
         profile: The measured behaviour of the system. Times are multiples of its election time.
         length_s: The length of the main phase.
-        lag_writes: By how many writes a follower must lag to need a snapshot.
     """
     if not names:
         return ()
-    maker = FaultMaker(election_s=max(ELECTION_S_MIN, profile.election_s), random=random, lag_writes=lag_writes)
+    maker = FaultMaker(election_s=max(ELECTION_S_MIN, profile.election_s), random=random)
     # With its pause, hardly any scenario is shorter than two elections.
     count = max(len(names), math.ceil(length_s / (2 * maker.election_s)))
     waiting = list(names)

@@ -72,8 +72,9 @@ class FaultState(msgspec.Struct, frozen=True, kw_only=True):
         leader: The leader when it took effect. Of several leaders, the one that it affected; None unless it affected
             exactly one.
         elected_ns, served_ns: When another leader was seen, and when a write was acknowledged after that.
-        missed_writes, lagged_ns: How many writes were acknowledged since it took effect, up to the fault's `writes`,
-            and when the last of these was.
+        missed_writes, missed_ns: How many writes other nodes have acknowledged since it took effect, up to the fault's
+            `writes`, and when the last of these was.
+        lagged_ns: When it had missed all of them.
         recovered_ns: For the cue "recovered": when a write was acknowledged after the earlier faults had ended.
     """
 
@@ -91,6 +92,7 @@ class FaultState(msgspec.Struct, frozen=True, kw_only=True):
     elected_ns: int | None = None
     served_ns: int | None = None
     missed_writes: int = 0
+    missed_ns: int = 0
     lagged_ns: int | None = None
     recovered_ns: int | None = None
 
@@ -342,7 +344,8 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
             return state.lagged_ns
         if state.ended_ns is not None:
             return state.ended_ns
-        return state.began_ns + self.pace.wait_max_ns
+        stalled_ns = max(state.began_ns, state.missed_ns) + self.pace.elect_ns
+        return min(stalled_ns, state.began_ns + self.pace.wait_max_ns)
 
     def _find_start_after_recovery(self, fault: PlannedFault) -> int:
         """Return when a scenario begins: a pause after the system serves again, or after that wait times out."""
@@ -579,11 +582,10 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
             if state.stage == "in force" and has_successor and state.served_ns is None:
                 state = replace(state, served_ns=now_ns)
             writes = self.faults[index].writes
-            if state.stage == "in force" and state.missed_writes < writes:
+            if state.stage == "in force" and state.missed_writes < writes and event.node != state.node:
                 missed_writes = state.missed_writes + 1
-                state = replace(
-                    state, missed_writes=missed_writes, lagged_ns=now_ns if missed_writes == writes else None
-                )
+                lagged_ns = now_ns if missed_writes == writes else None
+                state = replace(state, missed_writes=missed_writes, missed_ns=now_ns, lagged_ns=lagged_ns)
             awaits_recovery = self.faults[index].cue == "recovered" and state.recovered_ns is None
             if awaits_recovery and self._find_healed_ns(index) is not None:
                 state = replace(state, recovered_ns=now_ns)

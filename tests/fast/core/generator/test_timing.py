@@ -108,3 +108,14 @@ def test_clients_speed_up_during_an_injection_and_then_return_to_their_rate(inje
     assert len(rushed) == RUSH_FACTOR * rush_ns // (100 * MS)
     gaps = {after - before for before, after in pairwise(times) if not rush_start <= before < rush_end}
     assert gaps == {100 * MS}
+
+
+@pytest.mark.parametrize(("outcome", "hurried"), [("ok", 19), ("fail", 0)])
+def test_clients_speed_up_for_the_writes_that_a_fault_awaits_but_not_during_an_outage(outcome, hurried):
+    def complete(op):
+        return (op.fail("down") if op.f == "write" and outcome == "fail" else op.ok()), 0
+
+    writes = rush_at_faults(clients(delay(0.1, repeat(Op(f="write")))), lags=[20], calm=frozenset({0}))
+    faults = nemesis([sleep(1.05), Op(f="start-kill", value={"planned": 0})])
+    times = [op.time for op in invocations(simulate(time_limit(3, any_(writes, faults)), complete), "write")]
+    assert sum(after - before < 10 * MS for before, after in pairwise(times)) == hurried

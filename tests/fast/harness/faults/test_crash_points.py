@@ -380,17 +380,17 @@ def test_undetectable_bugs_are_listed_with_a_remedy():
     assert list_not_tested(FakeEnvironment(), {"root": True}) == [clock]
 
 
-def test_crashes_during_starts_let_the_cluster_serve_after_two_in_a_row():
+def test_crashes_during_starts_let_the_cluster_serve_after_four_in_a_row():
     async def nemesis(points, files):
         await points._phases.enter(["n1"], "start")
-        for index in range(2):
+        for index in range(4):
             points.on_event(start(points, index).ok())
         await asyncio.sleep(3)
         points.on_event(Op(process=0, f="write").ok())
         await asyncio.sleep(0.1)
 
     in_start = PlannedFault(kind="kill", at_s=1.0, target="there", after=Trigger("rename", phase="start"))
-    assert run_with_nemesis(nemesis, [in_start] * 3)[0] == (3.0, TRIGGERED, "n1")
+    assert run_with_nemesis(nemesis, [in_start] * 5)[0] == (3.0, TRIGGERED, "n1")
 
 
 def test_no_crash_point_fires_ahead_of_a_delayed_crash():

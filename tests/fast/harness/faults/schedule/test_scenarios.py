@@ -154,7 +154,7 @@ def test_a_system_that_recovers_slowly_gets_time_to_serve():
 
 
 @pytest.mark.parametrize(
-    ("is_real", "lagging_s", "pause_s"), [(False, 0.0, 8.0), (True, 0.0, 3.0), (True, 5.0, 5.0), (True, 99.0, 8.0)]
+    ("is_real", "lagging_s", "pause_s"), [(False, 0.0, 8.0), (True, 0.0, 1.0), (True, 5.0, 5.0), (True, 99.0, 8.0)]
 )
 def test_a_real_cluster_rests_after_an_outage_only_until_all_its_nodes_have_worked(is_real, lagging_s, pause_s):
     cluster = FakeCluster(election_s=9.0, is_real=is_real, lagging_s=lagging_s)
@@ -214,16 +214,24 @@ def test_a_follow_up_waits_for_a_write_but_not_for_long_after_a_disk_error(kind,
 
 
 def test_nodes_that_are_killed_in_turn_are_down_together_and_back_before_the_follow_up():
-    faults = [fault for fault in draw(["kill-in-turn"]) if fault.scenario.endswith("#1")]
+    kill = PlannedFault(kind="kill", scenario="in turn", at_s=0.2, duration_s=0.3, until="last")
+    faults = [kill, kill, replace(kill, until="")]
     *kills, follow_up = FakeCluster(election_s=0.0).run([*faults, replace(faults[-1], cue="recovered")], 30.0)
     assert len(kills) == 3
     assert max(kill.start_ns for kill in kills) < min(kill.stop_ns for kill in kills)
     assert max(kill.stop_ns for kill in kills) < follow_up.start_ns
 
 
-@pytest.mark.parametrize(("keeps_pauses", "pause_s"), [(True, 11.0), (False, 3.0)])
+@pytest.mark.parametrize(("keeps_pauses", "pause_s"), [(True, 11.0), (False, 1.0)])
 def test_a_default_run_serves_for_longer_than_a_slow_recovery_took(keeps_pauses, pause_s):
     cluster = FakeCluster(election_s=0.5, recovery_s=6.0, is_real=True)
     cut = PlannedFault(kind="partition", scenario="first", at_s=1.0, duration_s=1.0)
     first, second = cluster.run([cut, replace(cut, scenario="second")], 90.0, keeps_pauses=keeps_pauses)
     assert (second.start_ns - first.stop_ns) / 1e9 == pytest.approx(6.0 + pause_s, abs=0.35)
+
+
+@pytest.mark.parametrize(("election_s", "duration_s"), [(1.0, 2.0), (3.0, 4.0), (99.0, Lifecycle().elect_s)])
+def test_a_fault_waits_for_its_writes_only_as_long_as_an_election_may_take(election_s, duration_s):
+    fault = PlannedFault(kind="kill", target="leader", scenario="one", duration_s=0.0, until="lagged", writes=10)
+    [window] = FakeCluster(election_s=election_s).run([fault], 60.0)
+    assert (window.stop_ns - window.start_ns) / 1e9 == pytest.approx(duration_s, abs=0.35)

@@ -15,6 +15,7 @@ from splitbrain.archive import index
 from splitbrain.base.errors import PlanError
 from splitbrain.harness.campaigns.hunt import campaign
 from splitbrain.harness.campaigns.hunt.campaign import LAG, Hunt, HuntOptions
+from splitbrain.harness.campaigns.hunt.dimensions import BURST_FAULTS
 from splitbrain.harness.campaigns.hunt.hunt_run import (
     PROBLEMS_MAX,
     HuntRun,
@@ -137,16 +138,16 @@ def test_shards_together_execute_the_runs_of_the_whole_hunt():
 def test_a_hundred_runs_try_every_scenario_and_each_has_only_a_few():
     hunt = Hunt(STORE, HuntOptions(runs=100))
     samples = [planned_run.sample for planned_run in sample_runs(hunt)]
-    assert {name for sample in samples for name in sample.faults} == set(hunt.swarm.subject.scenarios)
+    assert {name for sample in samples for name in sample.faults} >= set(hunt.swarm.subject.scenarios)
     assert {column for sample in samples for column in sample.columns} >= set(
         hunt.swarm.space.list_values(["workload", "settings"])
     )
-    assert all(len(sample.faults) <= 4 for sample in samples)
+    assert all(len(sample.faults - BURST_FAULTS.keys()) <= 4 for sample in samples)
 
 
 def test_a_few_runs_try_every_pair_of_choices_and_their_plans_hold_the_values():
     planned_runs = sample_runs(
-        Hunt(custom_server_fields("db {data} -a {choose:1,2} -b {choose:x,y}"), HuntOptions(runs=6))
+        Hunt(custom_server_fields("db {data} -a {choose:1,2} -b {choose:x,y}"), HuntOptions(runs=8))
     )
     sampled = set()
     for planned_run in planned_runs:
@@ -379,10 +380,11 @@ def test_no_real_run_begins_that_would_not_end_within_the_time_limit(monkeypatch
         now_s[0] += planned_run.plan.time_limit_s + 3
         return valid_result(planned_run)
 
-    hunt = Hunt(custom_server_fields("db"), HuntOptions(time_limit_s=66))
+    hunt = Hunt(custom_server_fields("db"), HuntOptions(time_limit_s=166))
     lengths = [planned_run.plan.time_limit_s for planned_run in sample_runs(hunt, take_time)]
-    assert 61 < now_s[0] <= 66
-    assert lengths[-1] < lengths[0]
+    assert 161 < now_s[0] <= 166
+    assert lengths[:2] == [15, 60]
+    assert len(lengths) == 3, "the last run takes the rest, which is too short for two"
 
 
 def test_the_time_limit_interrupts_simulated_runs_but_no_real_one(monkeypatch):
@@ -457,7 +459,7 @@ def test_a_nightly_that_is_killed_before_a_hunt_has_recorded_that_it_planned_one
 def test_a_short_hunt_says_how_little_it_tried_and_so_does_the_summary_of_its_store(tmp_path, capsys):
     hunt = Hunt(STORE, HuntOptions(runs=1))
     report = run_hunt(hunt, {}, tmp_path / "job")
-    sampled = [row.name for row in report.rows if row.sampled]
+    sampled = [row.name for row in report.rows if row.sampled and row.group == "faults"]
     reach = f"{len(sampled)}/{len(hunt.swarm.subject.scenarios)} fault scenarios"
     for text in (" ".join(format_summary(report).split()), Path(report.page).read_text()):
         assert reach in text
@@ -535,7 +537,7 @@ def test_a_short_hunt_names_each_value_and_condition_that_it_never_sampled(tmp_p
     assert re.search(r"Untried: [^.]*workload append, txn, [^;]*; nodes 1, 3; snapshot-entries 0; rate ", page)
     assert "Untried, for register: keys 1, 32; " in page
     assert "Untried, for txn" not in page
-    assert re.search(r"Untried background faults: [^.]*disk-error[^.]*latency", page)
+    assert re.search(r"Untried background faults: [^.]*disk-error[^.]*loss", page)
 
     summary = " ".join(format_summary(report).split())
     assert re.search(r"covered \d+/\d+ fault scenarios, 1/\d+ workloads", summary)
@@ -583,7 +585,7 @@ def test_a_finding_names_only_the_scenarios_that_took_effect_and_its_html_report
 def test_the_progress_says_why_a_traced_run_may_take_twice_as_long(monkeypatch):
     now_s = [0.0]
     monkeypatch.setattr(campaign.clock, "monotonic_ns", lambda: round(now_s[0] * 1e9))
-    hunt = Hunt(custom_server_fields("db {data}"), HuntOptions())
+    hunt = Hunt(custom_server_fields("db {data}") | {"nodes": 1}, HuntOptions())
     planned_run = hunt.next_run()
     assert "strace" not in hunt.describe_progress(RunTally())
     now_s[0] = 2 * planned_run.plan.time_limit_s

@@ -1,11 +1,12 @@
 """The search space of a hunt: every permitted pair is sampled, and no excluded one."""
 
-from itertools import combinations, islice, pairwise
+from itertools import combinations, groupby, islice, pairwise, takewhile
 
 import pytest
 from msgspec.structs import replace
 
 from splitbrain.harness.campaigns.hunt.crash_points import CrashPointCatalog
+from splitbrain.harness.campaigns.hunt.dimensions import BURST_FAULTS
 from splitbrain.harness.campaigns.hunt.hunt_run import HuntRun, HuntRunFacts, count_faults
 from splitbrain.harness.campaigns.hunt.sampler import Sampler
 from splitbrain.harness.campaigns.hunt.swarm import Swarm
@@ -74,7 +75,7 @@ def sample_choices(fields):
 
 @pytest.mark.parametrize("name", SUBJECTS)
 def test_every_permitted_pair_is_sampled(name):
-    main = {"nodes", "workload", "scenarios", "background", "crash", "crash-phase", "pace", "value-bytes"}
+    main = {"nodes", "workload", "scenarios", "background", "crash", "crash-phase", "value-bytes"}
     permitted, sampled = set(), set()
     for number, (_, draws) in enumerate(sample_choices(SUBJECTS[name])):
         for first, second in combinations([draw for draw in draws if draw.value.name in main], 2):
@@ -82,7 +83,7 @@ def test_every_permitted_pair_is_sampled(name):
             permitted.update(frozenset({first.value, candidate}) for candidate in second.shares)
         if number >= 3000 or (number >= 50 and sampled == permitted):
             break
-    assert len(sampled) > 15
+    assert len(sampled) > 8
     assert permitted - sampled == set()
 
 
@@ -98,9 +99,9 @@ def test_any_fault_gets_every_target_duration_and_follow_up():
     plans = sample_plans({"system": "etcd", "nodes": 3, "workload": "append", "nemesis": ("kill", "pause")}, 40)
     faults = [fault for plan in plans for fault in plan.faults if fault.scenario.startswith("pause#")]
     pauses = [fault for fault in faults if fault.kind == "pause"]
-    assert {fault.target for fault in pauses} == {"leader", "voter", "one", "all", "followers", "majority"}
+    assert {fault.target for fault in pauses} == {"leader", "voter", "all", "followers", "majority"}
     assert max(fault.duration_s for fault in pauses) > 10 * min(fault.duration_s for fault in pauses)
-    assert {fault.target for fault in faults if fault.cue == "recovered"} >= {"there", "all", "spared"}
+    assert {fault.target for fault in faults if fault.cue == "recovered"} >= {"all", "spared"}
 
 
 def test_a_single_fault_may_last_until_its_node_is_left_behind():
@@ -108,16 +109,19 @@ def test_a_single_fault_may_last_until_its_node_is_left_behind():
     faults = [fault for plan in plans for fault in plan.faults if fault.scenario.startswith("pause#")]
     assert {(fault.target, fault.until) for fault in faults if fault.until} == {
         ("leader", "served"),
+        ("leader", "lagged"),
         ("voter", "lagged"),
     }
 
 
-@pytest.mark.parametrize(("kind", "other"), [("pause", "partition"), ("partition", "clock-skew")])
+@pytest.mark.parametrize(
+    ("kind", "other"), [("pause", "partition"), ("partition", "clock-skew"), ("partition", "latency")]
+)
 def test_a_second_fault_may_overlap_a_single_one_on_the_same_node(kind, other):
     plans = sample_plans({"system": "etcd", "nodes": 3, "workload": "append", "nemesis": (kind, other)}, 20)
     faults = [fault for plan in plans for fault in plan.faults if fault.scenario.startswith(f"{kind}#")]
-    pairs = [(first, second) for first, second in pairwise(faults) if second.kind == other]
-    assert {first.target for first, _ in pairs} == {"leader", "voter", "one"}
+    pairs = [(first, second) for first, second in pairwise(faults) if (second.kind, second.target) == (other, "there")]
+    assert {first.target for first, _ in pairs} == {"leader", "voter"}
     for first, second in pairs:
         assert (second.target, second.cue, second.until) == ("there", "started", first.until)
         assert second.duration_s > first.duration_s
@@ -168,10 +172,31 @@ def test_some_crashes_come_a_while_after_a_file_gets_its_name_unless_a_majority_
     assert {(fault.after.event, fault.after.file) for fault in faults if fault.after.delay_s} == delayed
 
 
-def test_most_runs_repeat_one_or_two_scenarios():
-    plans = sample_plans({"system": "etcd", "workload": "append"}, 12)
-    counts = [len({fault.scenario.partition("#")[0] for fault in plan.faults} - {""}) for plan in plans]
-    assert sum(count <= 2 for count in counts) > len(plans) / 2
+def test_bursts_overlap_or_follow_at_a_heal_and_some_followers_lag_until_they_need_a_snapshot():
+    plans = sample_plans({"system": "etcd", "nodes": 3, "workload": "append"}, 12)
+    bursts = []
+    for plan in plans:
+        for name, trial in groupby(plan.faults, key=lambda fault: fault.scenario):
+            if name.partition("#")[0] in BURST_FAULTS:
+                bursts.append(list(takewhile(lambda fault: fault.cue != "recovered", trial)))
+    assert set(map(len, bursts)) == {1, 2, 3, 4}
+    assert {fault.cue for burst in bursts for fault in burst[1:]} == {"started", "healed", "lagged"}
+    assert {fault.kind for burst in bursts for fault in burst} >= BURST_FAULTS.keys()
+    assert any(burst[0].writes >= 200 for burst in bursts)
+    disk_errors = [burst[0].target for burst in bursts if burst[0].kind == "disk-failed-write"]
+    assert disk_errors.count("all") > len(disk_errors) / 2
+
+
+def test_bursts_have_only_the_fault_types_that_the_user_allows():
+    plans = sample_plans({"system": "etcd", "nodes": 3, "nemesis": ("power", "clog")}, 8)
+    assert {fault.kind for plan in plans for fault in plan.faults} == {"power", "clog"}
+
+
+def test_a_traced_run_has_no_clock_faults_and_no_second_tracer():
+    traced = [plan for plan in sample_plans({"system": "etcd", "workload": "append"}, 20) if plan.traces_files]
+    kinds = {fault.kind for plan in traced for fault in plan.faults}
+    assert "kill" in kinds
+    assert not [kind for kind in kinds if kind.startswith(("clock", "disk-failed"))]
 
 
 @pytest.mark.parametrize(("nodes", "kills_all"), [(1, True), (3, False)])
@@ -194,6 +219,7 @@ def test_running_servers_get_no_large_values_although_their_client_takes_them():
 
 def test_the_summary_names_the_data_that_no_run_can_send():
     swarm = Swarm(SUBJECTS["local, program"])
+    swarm.subject.served_sizes.add(3)
     assert {"large values", "deletes"} <= set(swarm.space.list_not_tested())
     swarm.subject.supported = OPERATIONS
     assert {"large values", "deletes"}.isdisjoint(swarm.space.list_not_tested())

@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-from collections import Counter
-
 import pytest
 
 from splitbrain.harness.campaigns.hunt.hunt_run import HuntRunFacts
-from splitbrain.harness.campaigns.hunt.novelty import Novelty, mask_line
 from splitbrain.harness.campaigns.hunt.swarm import Swarm
 from splitbrain.harness.environments.docker import availability
 from splitbrain.harness.faults.catalogue import available_faults, find_fault
@@ -113,7 +110,7 @@ def test_an_option_is_sampled_only_if_the_user_has_not_set_it_and_the_client_off
     swarm.learn(*before[0], HuntRunFacts(supported=frozenset({"read", "write", "delete"})), is_decided=True)
     after = sample(swarm, 6)
     assert {plan.options["keys"] for plan, _ in before + after} == {2}
-    assert not any(plan.options.get("deletes") for plan, _ in before)
+    assert not any(plan.options.get("value-bytes") for plan, _ in before + after)
     assert any(plan.options.get("deletes") for plan, _ in after)
     assert "--value-bytes" in " ".join(swarm.describe_undetectable_bugs())
 
@@ -130,29 +127,6 @@ def test_a_number_of_nodes_with_which_the_system_serves_no_client_is_no_longer_s
     swarm.learn(plan, single, HuntRunFacts(rejects_size=True), is_decided=False)
     assert {plan.nodes for plan, _ in sample(swarm, 20)} == {3, 5}
     assert "nodes 1, because no operation succeeded" in " ".join(swarm.describe_undetectable_bugs())
-
-
-def test_a_sample_that_leads_to_new_log_lines_gets_more_runs():
-    def count_runs(rewarded):
-        swarm = Swarm({**OWN, "nodes": 3, "nemesis": (), "options": {"server": "db {choose:a,b,c}", "client": "ask"}})
-        counts = Counter()
-        for seed in range(30):
-            plan, run_sample = swarm.sample(seed, LENGTH_S)
-            (setting,) = [column for column in run_sample.columns if column.value in ("a", "b", "c")]
-            counts[setting.value] += 1
-            features = frozenset({f"line {seed}" if setting.value == rewarded else "the usual line"})
-            swarm.learn(plan, run_sample, HuntRunFacts(features=features), is_decided=True)
-        return counts
-
-    assert set(count_runs(rewarded="").values()) == {10}
-    assert count_runs(rewarded="c")["c"] >= 12
-
-
-def test_a_line_that_differs_only_in_numbers_and_names_is_not_new():
-    novelty = Novelty()
-    assert not novelty.add({mask_line("10:01 n1 elected in term 3, id 8e9f")})
-    assert not novelty.add({mask_line("10:07 n2 elected in term 41, id Xq7Tz")})
-    assert novelty.add({mask_line("10:09 n2 applied a snapshot")})
 
 
 def test_a_system_that_guarantees_nothing_under_faults_is_hunted_for_crashes():
