@@ -45,7 +45,7 @@ class Padding:
 
     Attributes:
         bytes_max: The size of the largest text.
-        rate: Operations per second.
+        rate: Operations per second, times the nodes that store each value.
         seed: The run's seed. With it, a value that an earlier run left behind does not pass.
         bulk_count: Each number below this gets at least a quarter of `bytes_max`. Workloads count their values up.
     """

@@ -78,10 +78,9 @@ class WithReaders(msgspec.Struct, frozen=True):
         work: The generator of the other workers.
         writers: These workers.
         nodes: By reader, its node.
-        is_write_once: Whether a key is never written again.
+        is_write_once: Whether no later write can cover the loss of a write to a key.
         spread_ns: Twice the mean time between two operations.
-        read_back_share: The fraction of `RECENT_WRITES` and `OLD_WRITES` that is read back. Below 1, a write
-            must also be later than `LATE_NS`.
+        read_back_share: The fraction of `RECENT_WRITES` and `OLD_WRITES` that is read back. `LATE_NS` is divided by it.
         next_ns: When the next operation is due. The read-back does not wait for that.
         begun_ns: By worker, when its latest write to a write-once key began.
         deleting: The workers for which that write is a delete.

@@ -26,7 +26,7 @@ from splitbrain.harness.faults.fault import (
 from splitbrain.harness.faults.phases import JOIN, NodePhases
 from splitbrain.harness.faults.targets import ClusterView
 from splitbrain.history.op import Op
-from splitbrain.plan.script import CATCH_UP, START
+from splitbrain.plan.script import BRIEF_LAG_WRITES, CATCH_UP, START
 
 
 class FaultRunner:
@@ -155,7 +155,7 @@ class FaultRunner:
         if self.kind.changes_members:
             # A new member makes its files only once. They must not count as those of a node that serves or restarts.
             await self.phases.enter(nodes, JOIN)
-        has_lagged = self.context.planned.writes > 0
+        has_lagged = self.context.planned.writes > BRIEF_LAG_WRITES
         if not has_lagged and self.kind.effect != "kills":
             return await self._heal_and_leave(nodes)
         # A node that crashed while it caught up has to continue catching up.

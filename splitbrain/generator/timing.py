@@ -144,6 +144,8 @@ class Rush(Wrapper, frozen=True):
             rush_ns, factor = RUSH_NS_MAX if begins else 0, RUSH_FACTOR
             if event.type == "ok" and self.lags:
                 awaited = max(awaited, self.lags[event.value["planned"]])
+        elif awaited and event.stops and event.type == "invoke" and self.lags[event.value["planned"]]:
+            awaited, rush_ns, factor = 0, 0, LAG_FACTOR  # its wait may have timed out
         elif awaited and event.type == "ok" and may_write(event):
             # Each write prolongs the rush a little, so that no requests are wasted on an outage.
             awaited -= 1

@@ -85,6 +85,8 @@ SERVING: Final = "serving"
 CATCH_UP: Final = "catch-up"
 PHASES: Final = {START: "during a start", SERVING: "while serving", CATCH_UP: "during catch-up"}
 """The phases of every node, each with its wording for messages. Some faults add one (`faults/phases.py`)."""
+BRIEF_LAG_WRITES: Final = 12
+"""A node that has missed no more writes than this has no phase CATCH_UP."""
 SEND: Final = "send"
 SENT: Final = "sent"
 EFFECTS: Final = (*DISK_EVENTS, SEND, SENT)
@@ -254,7 +256,7 @@ class PlannedFault(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unkno
             With "lagged", it counts from when its node lags by `writes`. A fault outside a scenario can wait only
             for "served".
         writes: In a scenario, its node has lagged once other nodes have acknowledged this many writes. The wait is
-            bounded. When the fault is healed, the node is in the phase "catch-up".
+            bounded. With more than BRIEF_LAG_WRITES, the healed node is in the phase "catch-up".
         hit: The nodes that it affected in the recorded run; informational only.
     """
 

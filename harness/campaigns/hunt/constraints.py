@@ -65,10 +65,11 @@ def explain_exclusion(subject: Subject, choice: Choice, field: str) -> str:
 
 def has_bursts(subject: Subject, choice: Choice) -> bool:
     """Whether a run has bursts between its scenarios. Those are for replicas, and would crowd out a special purpose."""
-    chooses_faults = subject.uses_scenarios and not subject.plan.scenarios
+    if not subject.uses_scenarios or subject.plan.scenarios or BURST_FAULTS.keys().isdisjoint(subject.plan.nemesis):
+        return False
     has_replicas = choice.nodes > 1 and not subject.plan.has_roles
     has_purpose = choice.contention or choice.crash_phase not in ("", *PHASES)
-    return chooses_faults and has_replicas and not has_purpose and not _rebuilds_nodes(subject, choice)
+    return has_replicas and not has_purpose and not _rebuilds_nodes(subject, choice)
 
 
 def is_long(subject: Subject, choice: Choice) -> bool:

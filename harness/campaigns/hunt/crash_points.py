@@ -148,6 +148,7 @@ class CrashPointCatalog:
             at_s = (position + random.uniform(0.4, 0.8)) * gap_s
             if phase == START:  # each of a group causes the start for the next, so no election is needed in between
                 at_s = (position - position % IN_A_ROW_MAX + 0.5) * gap_s
+                target = crash.target if (position + 1) % IN_A_ROW_MAX else target
             if self._is_frequent(point) and has_rare_calls:
                 if at_s < next_frequent_s:
                     continue
@@ -155,9 +156,7 @@ class CrashPointCatalog:
             if self._may_come_once(point) and point not in armed:
                 at_s = 0.0
             armed.add(point)
-            faults.append(
-                replace(crash, after=trigger, target=crash.target if phase == START else target, at_s=round(at_s, 3))
-            )
+            faults.append(replace(crash, after=trigger, target=target, at_s=round(at_s, 3)))
         return [replace(fault, draw=random.getrandbits(32)) for fault in faults]
 
     def _limit_to_new(self, trigger: Trigger) -> Trigger:

@@ -82,7 +82,7 @@ BURST_FAULTS: Final = {
     "disk-failed-write": 1.4,
     "disk-failed-sync": 0.3,
 }
-"""The fault types that take only milliseconds to inject and to heal, with their weights in bursts (`trials.py`)."""
+"""The fault types whose evidence needs no slow probes, with their weights in bursts (`trials.py`)."""
 CRASHES: Final = {"power": 2.5, "kill": 1.0, "": 0.25}
 """The weight of the most severe crash of a run. Runs without one keep their damage in memory."""
 NO_BACKGROUND: Final = 7.0

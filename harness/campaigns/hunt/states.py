@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterator, Sequence
 from typing import Final
 
 from splitbrain.harness.runs.finished import FinishedRun
-from splitbrain.plan.script import CATCH_UP, PHASES, START, FileOperation, describe_phase
+from splitbrain.plan.script import BRIEF_LAG_WRITES, CATCH_UP, PHASES, START, FileOperation, describe_phase
 
 SENT_SNAPSHOT: Final = "a follower installed a snapshot"
 SNAPSHOT_LOG: Final = re.compile(
@@ -28,9 +28,19 @@ def name_crash(phase: str) -> str:
 def find_states(finished: FinishedRun) -> frozenset[str]:
     """Return the states that a run has reached."""
     states = {name_crash(phase) for phase in finished.crashed_in}
+    if not _has_lagged(finished):  # a snapshot during the set-up does not count
+        return frozenset(states)
     if _shows_snapshot(finished.file_operations) or any(map(SNAPSHOT_LOG.search, _read_logs(finished))):
         states.add(SENT_SNAPSHOT)
     return frozenset(states)
+
+
+def _has_lagged(finished: FinishedRun) -> bool:
+    faults = finished.plan.faults
+    if finished.history is None or not faults:
+        return False
+    starts = (op for op in finished.history.fault_events if op.starts and op.type == "ok")
+    return any(faults[op.value["planned"]].writes > BRIEF_LAG_WRITES for op in starts)
 
 
 def _shows_snapshot(operations: Sequence[FileOperation]) -> bool:

@@ -218,8 +218,7 @@ class Swarm:
         has_conflict = any(
             TRACER in kind.uses or kind.effect == "shifts clocks" for kind in subject.list_faults(choice.faults)
         )
-        may_have_disk_errors = is_long(subject, choice)
-        return bool(self.space.list_crash_phases()) and not has_conflict and not may_have_disk_errors
+        return bool(self.space.list_crash_phases()) and not has_conflict
 
     # ── learning ─────────────────────────────────────────────────────────────────────────────────────────────────────
 

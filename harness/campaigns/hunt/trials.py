@@ -11,7 +11,8 @@ a restart, or with a failover to that node.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Hashable, Iterator, Mapping, Sequence
 from itertools import cycle
 from typing import Final
 
@@ -19,7 +20,7 @@ from msgspec.structs import replace
 
 from splitbrain.harness.campaigns.hunt import constraints
 from splitbrain.harness.campaigns.hunt.dimensions import BURST_FAULTS, Choice
-from splitbrain.harness.campaigns.hunt.sampler import Candidate, Draw, Sampler
+from splitbrain.harness.campaigns.hunt.sampler import Candidate, Sampler
 from splitbrain.harness.campaigns.hunt.subject import Subject
 from splitbrain.harness.faults.disk import nodes_to_damage
 from splitbrain.harness.faults.fault import FaultKind, sample_log_uniform
@@ -38,7 +39,7 @@ from splitbrain.harness.faults.targets import SPARED, VOTER
 from splitbrain.history.profile import Profile
 from splitbrain.interfaces.options import unprefix_options
 from splitbrain.plan import Plan
-from splitbrain.plan.script import SAME_NODE, SERVING, PlannedFault
+from splitbrain.plan.script import BRIEF_LAG_WRITES, SAME_NODE, SERVING, PlannedFault
 from splitbrain.randomness.streams import Random
 
 BURST_SIZES: Final = (1, 1, 2, 2, 2, 3, 4)
@@ -52,7 +53,7 @@ NODE_TARGETS: Final = ("leader", "one", VOTER, SAME_NODE)
 SHAPES: Final = {"auto": 4.0, "mute": 2.0, "deaf": 1.0, "bridge": 0.5}
 ELECTIONS: Final = {(0.02, 0.4): 3.0, (0.4, 1.5): 2.0, (1.5, 6.0): 0.3}
 """The weight of each range of fixed durations, in election times."""
-FEW_WRITES: Final = (3, 12)
+FEW_WRITES: Final = (3, BRIEF_LAG_WRITES)
 SNAPSHOT_WRITES: Final = 500
 """By how many writes a follower must lag to need a snapshot, unless the system declares a number that a run reaches."""
 SNAPSHOT_WRITES_MAX: Final = 5_000
@@ -105,7 +106,8 @@ class Trials:
         self._has_quorum = plan.nodes >= QUORUM_NODES and not plan.has_roles
         self._maker = FaultMaker(max(ELECTION_S_MIN, profile.election_s), random)
         self._crash_maker = FaultMaker(SINGLE_NODE_UNIT_S, random) if plan.nodes == 1 else self._maker
-        self._allowed = constraints.select_compatible(subject, choice, (*BURST_FAULTS, *STALE_OVERLAPS.values()))
+        traced = choice.add("crash_phase", choice.crash_phase or SERVING) if plan.watch_files else choice
+        self._allowed = constraints.select_compatible(subject, traced, (*BURST_FAULTS, *STALE_OVERLAPS.values()))
         self._burst_faults = {}
         self._follow_ups = dict(QUORUM_FOLLOW_UPS if self._has_quorum else FOLLOW_UPS)
         if constraints.has_bursts(subject, choice):
@@ -113,8 +115,8 @@ class Trials:
             for name, weight in BURST_FAULTS.items():
                 if name in self._allowed:
                     self._burst_faults[name] = weight * (crash_share if subject.find_scenario(name).needs_disk else 1)
-        self._sampler = Sampler()  # for this run alone, since it is unknown how many trials will fit
-        self._draws: list[Draw] = []  # of the current fault
+        # For this run alone, since it is unknown how many trials will fit.
+        self._samplers: defaultdict[Hashable, Sampler] = defaultdict(Sampler)
 
     def list_faults(self) -> list[PlannedFault]:
         """List enough trials to fill the run even if the system recovers at once, and the background fault."""
@@ -145,12 +147,13 @@ class Trials:
 
     def _generate_bursts(self, groups: int) -> Iterator[tuple[str, list[PlannedFault]]]:
         for _ in range(groups if self._burst_faults else 0):
-            kinds = [self._sampler.draw(self._burst_faults, [], self._random) for _ in range(BURSTS_PER_GROUP)]
+            kinds = [self._draw(self._burst_faults) for _ in range(BURSTS_PER_GROUP)]
             for kind in kinds:
                 yield kind, self._sample_trial(kind, kinds)
 
     def _draw(self, weights: Mapping[Candidate, float]) -> Candidate:
-        return self._sampler.draw(weights, self._draws, self._random)
+        """Each table has its own sampler, or a value that is frequent in one would be avoided in another."""
+        return self._samplers[tuple(weights.items())].draw(weights, [], self._random)
 
     def _sample_pause_s(self, *, is_first: bool) -> float:
         choice = self._choice
@@ -176,25 +179,26 @@ class Trials:
         crash = "kill" if "kill" in burst_kinds and self._choice.crash not in burst_kinds else self._choice.crash
         if kind.damage == "until restarted":
             faults += self._follow_up(crash, RESTARTS if faults[0].target in NODE_TARGETS else {RESTART_ALL: 1.0})
+        elif faults[0].writes > BRIEF_LAG_WRITES:
+            if self._choice.crash and self._random.random() < 0.3:  # a leader may keep old entries until it restarts
+                faults.append(self._maker.fault(crash, "all", self._maker.elections(0.3, 0.5), cue="lagged"))
+            # Only as the leader does a node show clients the snapshot that it has installed.
+            return faults + self._follow_up(crash, {FAILOVER: 1.0}, catch_up_s=self._maker.elections(0.1, 2.0))
         elif len(faults) == 1:
             faults += self._sample_stale_overlap(faults[0]) or self._continue_burst(faults[0], burst_kinds)
-        if any(fault.writes > max(FEW_WRITES) for fault in faults):  # only a leader shows clients what it has installed
-            return faults + self._follow_up(crash, {FAILOVER: 1.0}, catch_up_s=self._maker.elections(0.3, 2.0))
         return faults + self._follow_up(crash, self._follow_ups)
 
     # ── one fault ────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def _sample_fault(self, name: str, *, is_alone: bool = True) -> PlannedFault:
+    def _sample_fault(self, name: str, *, is_first: bool = True, is_alone: bool = True) -> PlannedFault:
         """Sample a target and a duration. Only a fault that `is_alone` leaves a majority, and can wait for writes."""
         kind = self._subject.find_fault(name)
-        self._draws = []
-        self._draw({name: 1.0})  # so that the later draws form pairs with the type
         target = self._draw(self._weigh_targets(kind))
         is_on_one_replica = self._has_quorum and target in NODE_TARGETS
         shape = self._draw(SHAPES) if kind.is_partition and is_on_one_replica else "auto"
         is_outage = kind.facts.silences or kind.effect == "partitions"
         may_wait = is_alone and is_on_one_replica and is_outage and shape in ("auto", "mute")
-        if may_wait and (writes := self._draw(self._weigh_writes(target))):
+        if may_wait and (writes := self._draw(self._weigh_writes(target, may_be_long=is_first))):
             # Some wait for a successor instead, since a leader that needs no followers keeps acknowledging writes.
             if target == "leader" and self._random.random() < 0.3:
                 return replace(self._maker.replace_leader(name), partition=shape)
@@ -224,15 +228,17 @@ class Trials:
             weights["all"] = 2 * len(weights)  # a healthy replica would repair the damage, and real trials are few
         return weights
 
-    def _weigh_writes(self, target: str) -> dict[tuple[float, float] | None, float]:
+    def _weigh_writes(self, target: str, *, may_be_long: bool) -> dict[tuple[float, float] | None, float]:
         """Weigh the ranges of how many writes a node misses. None stands for a fixed duration."""
         system = self._subject.test.system
         if target == "leader":
             return {None: 1.0, FEW_WRITES: 2.0} if system.lifecycle.elects else {None: 1.0}
+        if not may_be_long or self._plan.rate < min(self._subject.plan.rate, constraints.BUSY_RATE_MIN):
+            return {None: 3.0, FEW_WRITES: 2.0}
         lag = system.find_snapshot_lag(unprefix_options(self._plan.options, system.name))
         if not lag or lag > SNAPSHOT_WRITES_MAX:
             lag = SNAPSHOT_WRITES
-        return {None: 3.0, FEW_WRITES: 2.0, (lag / 5, lag): 0.6, (lag, 1.3 * lag): 1.0, (2 * lag, 4 * lag): 0.05}
+        return {None: 3.0, FEW_WRITES: 2.0, (lag / 5, lag): 0.7, (lag, 1.3 * lag): 1.5, (2 * lag, 4 * lag): 0.05}
 
     def _last_for_writes(self, name: str, target: str, writes: tuple[float, float]) -> PlannedFault:
         fault = self._maker.fault(name, target, self._maker.elections(0.02, 0.4), until="lagged")
@@ -261,14 +267,12 @@ class Trials:
         faults = []
         active = [first]  # those that may not be healed yet
         size = self._random.choice(BURST_SIZES) if kinds else 1
-        if first.writes > max(FEW_WRITES):  # a long lag is costly, and many faults would undo its effect
-            size = min(size, self._random.choice((1, 2)))
         for _ in range(size - 1):
             name = self._random.choice(kinds)
             previous = active[-1]
             overlaps = self._is_slowdown(previous) or self._random.random() < 0.5
             others = active if overlaps else active[:-1]
-            fault = self._sample_fault(name, is_alone=all(map(self._is_slowdown, others)))
+            fault = self._sample_fault(name, is_first=False, is_alone=all(map(self._is_slowdown, others)))
             if self._are_exclusive(fault, previous):
                 overlaps, others = False, active[:-1]
             if any(self._are_exclusive(fault, other) for other in others):
@@ -293,7 +297,7 @@ class Trials:
 
     def _follow_up(self, crash: str, weights: dict[str, float], catch_up_s: float = 0.0) -> list[PlannedFault]:
         maker = self._crash_maker
-        name = self._sampler.draw(weights, [], self._random)
+        name = self._draw(weights)
         if name == NOTHING or not self._choice.crash:
             return []
         if name == FAILOVER:

@@ -107,8 +107,8 @@ def test_a_checker_that_needs_the_end_of_a_run_or_its_real_time_cannot_stop_it()
 
 
 def test_a_list_is_stopped_exactly_if_brute_force_finds_no_linearization(every_prefix):
-    spec = OBJECTS["list"]
+    spec = OBJECTS["log"]
     for seed in range(200):
         operations = random_history(Random(seed), spec)
-        stop = find_stop(AppendOnly(), spec.header("list"), as_keys(Random(seed), [operations]))
+        stop = find_stop(AppendOnly(), spec.header("log"), as_keys(Random(seed), [operations]))
         assert (stop is None) == is_linearizable(operations, spec), seed

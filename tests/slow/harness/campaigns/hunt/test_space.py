@@ -81,9 +81,9 @@ def test_every_permitted_pair_is_sampled(name):
         for first, second in combinations([draw for draw in draws if draw.value.name in main], 2):
             sampled.add(frozenset({first.value, second.value}))
             permitted.update(frozenset({first.value, candidate}) for candidate in second.shares)
-        if number >= 3000 or (number >= 50 and sampled == permitted):
+        if number >= 20_000 or (number >= 50 and sampled == permitted):
             break
-    assert len(sampled) > 8
+    assert len(sampled) > 5
     assert permitted - sampled == set()
 
 
@@ -188,7 +188,7 @@ def test_bursts_overlap_or_follow_at_a_heal_and_some_followers_lag_until_they_ne
 
 
 def test_bursts_have_only_the_fault_types_that_the_user_allows():
-    plans = sample_plans({"system": "etcd", "nodes": 3, "nemesis": ("power", "clog")}, 8)
+    plans = sample_plans({"system": "etcd", "nodes": 3, "nemesis": ("power", "clog"), "options": {"disk": "loop"}}, 8)
     assert {fault.kind for plan in plans for fault in plan.faults} == {"power", "clog"}
 
 

@@ -204,7 +204,7 @@ def test_a_killed_harness_leaves_no_traced_server_and_cleanup_removes_its_disks(
     with subprocess.Popen([sys.executable, "-c", RUN, run_id], cwd=ROOT, stdout=subprocess.PIPE, text=True) as killed:
         processes = killed.stdout.readline().split()
         killed.kill()
-    assert len(processes) == 2
+    assert len(processes) == 3
     deadline = time.monotonic() + 60
     while (any(map(server.read_stat, processes))) and time.monotonic() < deadline:
         time.sleep(0.02)
