@@ -82,6 +82,11 @@ def find_worst_prefix(samples: Sequence[Sample], expected: float) -> Sequence[Sa
     return samples[: scores.index(max(scores))]
 
 
+def ends_recovered(samples: Sequence[Sample], expected: float) -> bool:
+    """Whether the last of these requests show a recovery."""
+    return min(_score_prefixes(samples[::-1], expected)) <= RECOVERED
+
+
 def find_worst_suffix(samples: Sequence[Sample], expected: float) -> Sequence[Sample]:
     """Like `find_worst_prefix`, but backwards from the last request."""
     return find_worst_prefix(samples[::-1], expected)[::-1]

@@ -443,7 +443,11 @@ def _check_end(series: Series, run: RecordedRun) -> CoverageGap | None:
         return None
     probes = [result for result in run.probes if result.probe == series.access]
     periods = run.healed_periods[-1:] if series.key or series.node else run.healed_periods
-    by_period = [outages.select(series.samples, period.start_s, period.end_s) for period in periods]
+    by_period: list[Sequence[Sample]] = []
+    for period in periods:
+        if by_period and outages.ends_recovered(by_period[-1], series.expected):
+            by_period = []  # or the ordinary restarts after many crashes would add up to one outage
+        by_period.append(outages.select(series.samples, period.start_s, period.end_s))
     outage = outages.find_worst_suffix([each for samples in by_period for each in samples], series.expected)
     if not outage or (series.key and outage[-1].is_served):
         return None

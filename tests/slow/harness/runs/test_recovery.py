@@ -252,6 +252,11 @@ def test_the_result_gives_both_times_to_recover(tmp_path):
     assert "Time to recover: reads 0.00 s, writes 4." in recovery_requirement(finished).shown
 
 
+def test_the_restarts_after_many_crashes_do_not_add_up_to_an_outage(tmp_path):
+    service = Service(failing(until_s=2))
+    run_service(service, tmp_path, kills_s=range(4, 100, 5), after_s=2).assert_valid()
+
+
 def test_a_recovery_after_the_workload_is_valid_and_in_the_headline(tmp_path):
     finished = run_service(Service(failing(WRITES, until_s=30)), tmp_path)
     finished.assert_valid()
