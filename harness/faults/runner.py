@@ -156,23 +156,19 @@ class FaultRunner:
             # A new member makes its files only once. They must not count as those of a node that serves or restarts.
             await self.phases.enter(nodes, JOIN)
         has_lagged = self.context.planned.writes > BRIEF_LAG_WRITES
-        if not has_lagged and self.kind.effect != "kills":
-            return await self._heal_and_leave(nodes)
-        # A node that crashed while it caught up has to continue catching up.
-        behind = [node for node in nodes if has_lagged or self.phases.find(node) == CATCH_UP]
-        await self.phases.enter(behind, CATCH_UP)
-        await self.phases.enter([node for node in nodes if node not in behind], START)
+        if has_lagged or self.kind.effect == "kills":
+            # A node that crashed while it caught up has to continue catching up.
+            behind = [node for node in nodes if has_lagged or self.phases.find(node) == CATCH_UP]
+            await self.phases.enter(behind, CATCH_UP)
+            await self.phases.enter([node for node in nodes if node not in behind], START)
         injections_before = self.phases.direct_injections
-        evidence = await self._heal_and_leave(nodes)
-        if not evidence.proven and self.phases.direct_injections > injections_before:
-            return Evidence(f"started, and ran into a crash point: {evidence.text}", proven=True)
-        return evidence
-
-    async def _heal_and_leave(self, nodes: Nodes) -> Evidence:
         try:
-            return await self.fault.heal(nodes)
+            evidence = await self.fault.heal(nodes)
         finally:
             self.phases.note_rejoin(nodes)
+        if self.kind.holds and not evidence.proven and self.phases.direct_injections > injections_before:
+            return Evidence(f"started, and ran into a crash point: {evidence.text}", proven=True)
+        return evidence
 
     def _choose_targets(self, view: ClusterView) -> Nodes:
         if isinstance(self.fault, ChoosesTargets):

@@ -147,7 +147,7 @@ def test_a_hundred_runs_try_every_scenario_and_each_has_only_a_few():
 
 def test_a_few_runs_try_every_pair_of_choices_and_their_plans_hold_the_values():
     planned_runs = sample_runs(
-        Hunt(custom_server_fields("db {data} -a {choose:1,2} -b {choose:x,y}"), HuntOptions(runs=8))
+        Hunt(custom_server_fields("db {data} -a {choose:1,2} -b {choose:x,y}"), HuntOptions(runs=10))
     )
     sampled = set()
     for planned_run in planned_runs:
