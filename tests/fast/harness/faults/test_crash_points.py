@@ -315,7 +315,7 @@ def test_a_crash_point_of_a_phase_is_armed_before_the_phase_is_caused_and_interr
     assert [(op.f, op.value["node"]) for op in announced] == [(TRIGGERED, "n2")]
 
 
-@pytest.mark.parametrize(("writes", "phase"), [(0, "start"), (5, "catch-up")])
+@pytest.mark.parametrize(("writes", "phase"), [(0, "start"), (13, "catch-up")])
 def test_a_simulated_crash_waits_for_the_phase_that_another_fault_causes(writes, phase):
     cause = PlannedFault(kind="kill", scenario="away", target="follower-1", duration_s=0.5, writes=writes)
     crashes = [
