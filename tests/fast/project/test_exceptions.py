@@ -77,7 +77,7 @@ def python_files(*directories: str) -> list[Path]:
     paths: list[Path] = []
     for directory in directories:
         paths += (ROOT / directory).rglob("*.py")
-    return sorted(paths)
+    return sorted(path for path in paths if "deps" not in path.relative_to(ROOT).parts)  # installed by a benchmark
 
 
 def test_only_the_top_conftest_skips_tests() -> None:

@@ -51,7 +51,8 @@ def read_texts() -> Iterator[tuple[str, str]]:
     for directory in (*PACKAGES, "docs", "examples", "benchmarks"):
         paths += [path for path in (ROOT / directory).rglob("*") if path.suffix in (".py", ".md", ".html")]
     for path in sorted(paths):
-        if path.name != "CHANGELOG.md" and not path.is_symlink():
+        is_installed = "deps" in path.relative_to(ROOT).parts  # by a benchmark
+        if path.name != "CHANGELOG.md" and not path.is_symlink() and not is_installed:
             yield path.relative_to(ROOT).as_posix(), path.read_text(encoding="utf-8")
 
 
