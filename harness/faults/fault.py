@@ -50,12 +50,14 @@ class Evidence:
         detail: What exactly was done, if that was chosen at random.
         figures: More fields for the completion, which programs read. For example, `clocks_ms` has each node's first and
             last clock offset.
+        needs_encounter: Whether nothing was measured, so that the fault counts only if a server is seen to run into it.
     """
 
     text: str
     proven: bool
     detail: str = ""
     figures: Mapping[str, Any] = field(default_factory=dict)
+    needs_encounter: bool = False
 
 
 class NotNow(Exception):  # noqa: N818 (it is a result, not an error)

@@ -89,7 +89,7 @@ class ShapedLinks:
         detail = f"{' '.join(nodes)}: {settings}"
         if not self._is_probed:
             await self._net.shape(dict.fromkeys(links, shape))
-            return Evidence("the packet queues delay the links", proven=True, detail=detail)
+            return Evidence("the packet queues delay the links", proven=True, detail=detail, needs_encounter=True)
         open_links = await find_open_links(self._net, links)
         self._before = await self._measure(open_links[:PROBED_LINKS])
         self._duplicates_before = {}
@@ -228,7 +228,7 @@ class Clog:
 
     async def _verify_held(self, detail: str = "") -> Evidence:
         if not self._is_probed:
-            return Evidence("the packet queues hold the links", proven=True, detail=detail)
+            return Evidence("the packet queues hold the links", proven=True, detail=detail, needs_encounter=True)
         passed = await self._probe()
         return Evidence(f"{len(passed)} links probed, {sum(passed)} pass", proven=not any(passed), detail=detail)
 

@@ -17,7 +17,7 @@ from msgspec.structs import replace
 
 from splitbrain.base.errors import InfrastructureError, UndoError
 from splitbrain.harness.faults.catalogue import find_fault
-from splitbrain.harness.faults.encounters import Encounters, build_encounters, with_evidence
+from splitbrain.harness.faults.encounters import EncounterResult, Encounters, build_encounters, with_evidence
 from splitbrain.harness.faults.fault import FaultContext, FaultKind
 from splitbrain.harness.faults.leaders import FindClusterStatus
 from splitbrain.harness.faults.partition import Partition
@@ -101,14 +101,10 @@ class FaultNemesis:
         runners = self._runners.values()
         return _nodes_targeted_by(runner for runner in runners if _occupies_nodes(runner.kind))
 
-    def overdue_ops(self, injected: Iterable[tuple[int, str]]) -> list[Op]:
-        """Return operations that record and verify the faults which a trigger injected as the main phase ended.
-
-        Args:
-            injected: Each fault's index in the list, and the node that it affected.
-        """
+    def overdue_ops(self) -> list[Op]:
+        """Return operations that record and verify the faults which a trigger injected as the main phase ended."""
         ops = []
-        for index, node in injected:
+        for index, node in self.phases.direct_injections.items():
             if index not in self._runners:
                 kind = self._faults[index].kind
                 ops.append(build_fault_op("start", kind, {"planned": index, "node": node}))
@@ -163,7 +159,8 @@ class FaultNemesis:
 
         others = [other for other in self._runners.values() if other is not runner and other.active is not None]
         frozen_nodes = _nodes_targeted_by(other for other in others if "freezes" in other.kind.needs)
-        if frozen_nodes:
+        has_happened = is_start and index in self.phases.direct_injections  # unless it is recorded, it is never healed
+        if frozen_nodes and not has_happened:
             return op.fail(f"not-now: {' '.join(sorted(frozen_nodes))} stands still, so no fault can be changed")
 
         if is_start:
@@ -284,6 +281,8 @@ class FaultNemesis:
         if completion.type != "ok":
             return completion
         self._last_healed_s = asyncio.get_running_loop().time()
+        if encountered is None and runner.needs_encounter:
+            encountered = EncounterResult(reached=None, evidence="the affected packets could not be counted")
         if encountered is None:
             return completion
         return replace(completion, value=with_evidence(completion.value, encountered))

@@ -48,13 +48,13 @@ class NodePhases:
     Attributes:
         listeners: Each is awaited with a node that has entered a phase, before the nemesis causes that phase.
         crashed_in: The phases in which a server has been crashed.
-        direct_injections: How often a trigger of the simulation has fired, ahead of the nemesis.
+        direct_injections: By its index, the node of each fault that a simulated trigger injected ahead of the nemesis.
     """
 
     def __init__(self, faults: Sequence[PlannedFault] = ()) -> None:
         self.listeners: list[Callable[[str], Awaitable[None]]] = []
         self.crashed_in: set[str] = set()
-        self.direct_injections = 0
+        self.direct_injections: dict[int, str] = {}
         self._awaited = {fault.after.phase for fault in faults if fault.after is not None}
         self._responding: set[str] = set()
         self._spans: dict[str, _PhaseSpan] = {}

@@ -43,6 +43,7 @@ class FaultRunner:
         outlives_run: Whether the fault changes something that the run does not tear down.
         change: The undo log entry of such a fault, unless it records its own changes.
         has_failed_to_heal: Whether an attempt to heal such a fault has failed.
+        needs_encounter: As in the `Evidence` of the injection.
     """
 
     def __init__(self, name: str, kind: FaultKind, context: FaultContext, phases: NodePhases | None = None) -> None:
@@ -56,6 +57,7 @@ class FaultRunner:
         self.outlives_run = kind.is_custom or context.cluster.outlives_run
         self.change: Change | None = None
         self.has_failed_to_heal = False
+        self.needs_encounter = False
 
     async def inject(self, op: Op, view: ClusterView) -> Op:
         """Choose targets, inject the fault, and verify it.
@@ -81,6 +83,7 @@ class FaultRunner:
         except InfrastructureError as error:
             evidence = Evidence(str(error), proven=False)
         assert self.active is not None
+        self.needs_encounter = evidence.needs_encounter
         if evidence.detail:
             self.active["detail"] = evidence.detail
         if self.context.program:
@@ -161,12 +164,12 @@ class FaultRunner:
             behind = [node for node in nodes if has_lagged or self.phases.find(node) == CATCH_UP]
             await self.phases.enter(behind, CATCH_UP)
             await self.phases.enter([node for node in nodes if node not in behind], START)
-        injections_before = self.phases.direct_injections
+        injections_before = len(self.phases.direct_injections)
         try:
             evidence = await self.fault.heal(nodes)
         finally:
             self.phases.note_rejoin(nodes)
-        if self.kind.holds and not evidence.proven and self.phases.direct_injections > injections_before:
+        if self.kind.holds and not evidence.proven and len(self.phases.direct_injections) > injections_before:
             return Evidence(f"started, and ran into a crash point: {evidence.text}", proven=True)
         return evidence
 

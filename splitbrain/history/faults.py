@@ -72,8 +72,8 @@ class FaultWindow:
         healed_proven: Whether evidence shows that it was healed.
         evidence: Sentences, first those about the injection.
         reached: Whether the servers ran into it; None if that isn't counted (`harness.faults.encounters`).
-        is_unmet: Whether the servers' encounters with it were counted, and there was none. If it was too short to
-            expect one, `reached` is None all the same.
+        is_unmet: Whether no server ran into it, or the count that was its only evidence is unknown. In that case, and
+            if it was too short to expect an encounter, `reached` is None.
         only_bystanders: Whether all packets that met it were from or to services that are neither client-facing nor
             targeted.
         injected_ns: When its injection was complete; 0 if it never was.

@@ -333,11 +333,6 @@ def _fault_against_crash_points(subject: Subject, choice: Choice) -> bool:
     return any(TRACER in kind.uses or (kind.is_condition and subject.blocks_crashes(kind)) for kind in kinds)
 
 
-@_constraint("scenarios", "while a node is frozen, the nemesis cannot restart one that reached a crash point")
-def _freeze_with_crash_points(subject: Subject, choice: Choice) -> bool:
-    return bool(choice.crash_phase) and any("freezes" in kind.needs for kind in subject.list_faults(choice.scenarios))
-
-
 @_constraint("scenarios background", "setting a clock stops the process, and strace may exit if it is killed just then")
 def _clocks_with_crash_points(subject: Subject, choice: Choice) -> bool:
     kinds = subject.list_faults(choice.faults) if choice.crash_phase and not subject.is_simulated else []

@@ -58,7 +58,6 @@ class TriggerWatch:
 
     Attributes:
         leader: The last known leader.
-        injected: (index in the list, node) of each fault that was injected directly, ahead of the nemesis.
     """
 
     def __init__(
@@ -72,7 +71,6 @@ class TriggerWatch:
     ) -> None:
         self._phases = phases or NodePhases()
         self.leader = leader
-        self.injected: list[tuple[int, str]] = []
         self._triggers: list[_TriggerCount] = []
         for index, fault in enumerate(faults):
             if fault.after is not None:
@@ -165,8 +163,7 @@ class TriggerWatch:
 
     def _fire(self, waiting: _TriggerCount, node: str) -> None:
         if self._try_inject_now(waiting.fault, waiting.trigger, node):
-            self.injected.append((waiting.index, node))
-            self._phases.direct_injections += 1
+            self._phases.direct_injections[waiting.index] = node
         value = {"planned": waiting.index, "node": node}
         self._announce(Op(process=NEMESIS, type="info", f=TRIGGERED, time=self._now_ns(), value=value))
 

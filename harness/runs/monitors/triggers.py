@@ -47,7 +47,7 @@ class TriggerMonitor(Monitor):
         if plan.traces_files:
             with suppress(StoreError):  # a full disk must not prevent the final reads
                 run.directory.write_json("files.json", run.file_operations)
-        if overdue := run.nemesis.overdue_ops(triggers.injected):
+        if overdue := run.nemesis.overdue_ops():
             await run.interpreter.run(phases(*overdue))
 
     async def _poll_leader(self, triggers: TriggerWatch) -> None:

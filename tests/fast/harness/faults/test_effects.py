@@ -152,6 +152,40 @@ def test_a_fault_that_could_not_be_healed_stays_active() -> None:
     assert to_heal == ["stop-disk-hung"]
 
 
+@pytest.mark.parametrize("kind", ["clog", "swizzle", "latency"])
+@pytest.mark.parametrize(("counts", "had_effect"), [([0, 5], True), ([0, 0], False), ([9, 0], False)])
+def test_a_link_fault_without_probes_needs_a_count_of_packets(kind: str, counts: list[int], had_effect: bool) -> None:
+    class CountingMachines(FakeMachines):
+        read_blocked_links = count_traffic = AsyncMock()
+        count_encounters = AsyncMock(side_effect=counts)
+        encounter = no_encounter = "packets"
+
+    nemesis = SingleFaults(Plan(nemesis=(kind,), nodes=3, target="n2"), CountingMachines())
+
+    async def inject_and_heal() -> list[Op]:
+        return [await nemesis.do(f"{verb}-{kind}", scenario="burst#1") for verb in ("start", "stop")]
+
+    (window,) = fault_windows(run_virtual(inject_and_heal()))
+    assert window.had_effect == had_effect
+
+
+@pytest.mark.parametrize("reaches_crash_point", [True, False])
+def test_a_resumed_server_must_run_unless_it_has_reached_a_crash_point(reaches_crash_point: bool) -> None:
+    class CrashingMachines(FakeMachines):
+        async def resume(self, node: str) -> None:
+            await self.kill(node)
+            if reaches_crash_point:
+                nemesis.phases.direct_injections[1] = node
+
+    nemesis = SingleFaults(Plan(nemesis=("pause",), nodes=3, target="n2"), CrashingMachines())
+
+    async def pause_and_resume() -> Op:
+        await nemesis.do("start-pause")
+        return await nemesis.do("stop-pause")
+
+    assert run_virtual(pause_and_resume()).value["proven"] == reaches_crash_point
+
+
 def test_no_fault_is_injected_or_healed_while_a_node_is_frozen() -> None:
     machines = FakeMachines()
     (_, _, cut, heal, thaw, late), to_heal = run_faults(

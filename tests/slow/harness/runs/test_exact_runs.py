@@ -75,6 +75,24 @@ def test_a_kill_at_a_sync_occurs_between_an_append_and_its_sync():
     assert len(power_lines) == 1
 
 
+def run_overlapping(*faults):
+    kinds = tuple(dict.fromkeys(fault.kind for fault in faults))
+    plan = short_plan("partitions and kills", 1)
+    return run_plan(msgspec.structs.replace(plan, faults=faults, nemesis=kinds, combine=True, time_limit_s=4.0)).result
+
+
+@pytest.mark.parametrize("target", ["there", "all"])
+@pytest.mark.parametrize("freeze_s", [0.5, None])
+def test_a_node_that_reaches_a_crash_point_while_another_is_frozen_is_restarted(target, freeze_s):
+    result = run_overlapping(
+        PlannedFault(kind="kill", at_s=0.1, target="follower-1", duration_s=0.1),
+        PlannedFault(kind="freeze", at_s=2.5, target="follower-1", duration_s=freeze_s),
+        PlannedFault(kind="kill", at_s=2.6, after=Trigger("sync", "leader"), target=target, duration_s=0.1),
+    )
+    assert [fault.kind for fault in result.faults if fault.proven] == ["kill", "freeze", "kill"]
+    assert result.outcome == "valid"
+
+
 def test_a_fault_after_an_election_targets_the_new_leader():
     kill = PlannedFault(kind="kill", at_s=0.2, target="leader", duration_s=0.5)
     cut = PlannedFault(

@@ -3,6 +3,7 @@
 import pytest
 
 from splitbrain.base.errors import PlanError
+from splitbrain.harness.faults.phases import NodePhases
 from splitbrain.harness.faults.schedule.triggers import TriggerWatch, check_triggers
 from splitbrain.history.op import Op
 from splitbrain.plan.script import PlannedFault, Trigger
@@ -30,10 +31,10 @@ class FakeCluster:
         return {}
 
 
-def start_watch(*faults, leader=None):
+def start_watch(*faults, leader=None, phases=None):
     announced = []
     cluster = FakeCluster()
-    watch = TriggerWatch(faults, EVENTS, announced.append, lambda: 5, leader)
+    watch = TriggerWatch(faults, EVENTS, announced.append, lambda: 5, leader, phases)
     watch.begin(cluster)
     return watch, cluster, announced
 
@@ -92,22 +93,25 @@ def test_a_trigger_on_an_unreported_event_is_rejected():
 def test_kills_and_exact_partitions_take_effect_directly_at_a_message():
     kill = PlannedFault(kind="kill", after=Trigger("send", "n1", count=2), target="there")
     cut = PlannedFault(kind="partition", after=Trigger("sent", "n1"), links=(("n1", "n2"), ("n2", "n1")))
-    watch, cluster, announced = start_watch(kill, cut)
+    phases = NodePhases()
+    _, cluster, announced = start_watch(kill, cut, phases=phases)
     for event in ("send", "sent", "send"):
         cluster.listener("n1", event, "n2")
     assert cluster.severed == [(("n1", "n2"), ("n2", "n1"))]
     assert cluster.struck == [("n1", False)]
-    assert watch.injected == [(1, "n1"), (0, "n1")]
+    assert phases.direct_injections == {1: "n1", 0: "n1"}
     assert len(announced) == 2
 
 
 def test_partitions_of_roles_and_shapes_are_left_to_the_nemesis():
     roles = PlannedFault(kind="partition", after=Trigger("send"), links=(("leader", "n2"),))
     shape = PlannedFault(kind="partition", after=Trigger("send"), partition="isolate", target="there")
-    watch, cluster, announced = start_watch(roles, shape)
+    phases = NodePhases()
+    _, cluster, announced = start_watch(roles, shape, phases=phases)
     cluster.listener("n1", "send", "n2")
     assert len(announced) == 2
-    assert cluster.severed == watch.injected == []
+    assert not cluster.severed
+    assert not phases.direct_injections
 
 
 def test_no_trigger_fires_after_the_main_phase():
