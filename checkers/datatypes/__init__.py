@@ -8,7 +8,7 @@ that real time agrees with that order.
 
 from typing import TYPE_CHECKING
 
-from splitbrain.checkers.core.lazy_imports import build_lazy_getattr
+from splitbrain.base.lazy_imports import build_lazy_getattr
 
 if TYPE_CHECKING:
     from splitbrain.checkers.datatypes.counter import LinearizableCounter

@@ -121,11 +121,11 @@ class Linearizability:
 
     def verify(self, history: History, verdict: Verdict) -> Checks:
         """See `checkers.certificates`."""
-        from splitbrain.checkers.certificates.objects import verify_objects
-
         certificates = [verdict.certificate, *(anomaly.certificate for anomaly in verdict.anomalies)]
         if not any("model" in certificate for certificate in certificates):
             return verify_registers(history, verdict)
+        from splitbrain.checkers.certificates.objects import verify_objects
+
         return verify_objects(history, verdict, self.model or "")
 
     def find_symptoms(self, history: History, verdict: Verdict) -> list[Symptom]:

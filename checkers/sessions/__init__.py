@@ -25,7 +25,7 @@ Sequential consistency:
 
 from typing import TYPE_CHECKING
 
-from splitbrain.checkers.core.lazy_imports import build_lazy_getattr
+from splitbrain.base.lazy_imports import build_lazy_getattr
 
 if TYPE_CHECKING:
     from splitbrain.checkers.sessions.checker import (

@@ -17,7 +17,7 @@ lost appends, which most levels allow.
 
 from typing import TYPE_CHECKING
 
-from splitbrain.checkers.core.lazy_imports import build_lazy_getattr
+from splitbrain.base.lazy_imports import build_lazy_getattr
 
 if TYPE_CHECKING:
     from splitbrain.checkers.transactions.checker import Transactions

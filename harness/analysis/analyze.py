@@ -7,47 +7,24 @@ result.outcome
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import replace
-from typing import TYPE_CHECKING, Final
-
-import msgspec
+from typing import TYPE_CHECKING
 
 from splitbrain.checkers.core.compose import check_all
 from splitbrain.checkers.core.protocol import Budget, Checker
 from splitbrain.checkers.core.symptoms import with_symptoms
 from splitbrain.checkers.core.unknown_writes import drop_explained_anomalies
-from splitbrain.harness.analysis import outcome, results
-from splitbrain.harness.analysis.exemptions import CheckedRun
-from splitbrain.harness.analysis.findings import (
-    describe_unguaranteed,
-    explain_symptoms,
-    list_findings,
-    violates_guarantee,
-)
-from splitbrain.harness.analysis.prefix_check import find_early_violations
-from splitbrain.harness.analysis.rows import Scope
+from splitbrain.harness.analysis import results
 from splitbrain.harness.analysis.verification import verify_verdicts
-from splitbrain.harness.analysis.without_reads import UndecidedError, find_hidden_violations
-from splitbrain.harness.health.activity import Coverage, find_most_common
+from splitbrain.harness.health.activity import Coverage
 from splitbrain.harness.health.availability import Availability
-from splitbrain.harness.health.exits import check_servers
-from splitbrain.harness.health.missing_data import check_data_exists
-from splitbrain.harness.health.recorded_run import RecordedRun
-from splitbrain.harness.health.recovery import check_recovery, list_late_readers
-from splitbrain.harness.health.replicas import check_replicas
-from splitbrain.harness.health.requirements import check_requirements
 from splitbrain.harness.health.statistics import Statistics
 from splitbrain.history import History
 from splitbrain.history.fault_effects import assess_faults
-from splitbrain.plan import Plan, Thresholds
+from splitbrain.plan import Thresholds
 from splitbrain.verdicts.result import Result
-from splitbrain.verdicts.verdict import Verdict
 
 if TYPE_CHECKING:
     from splitbrain.harness.analysis.run_facts import RunFacts
-
-UNDECIDED: Final = "hidden-anomalies"
-"""The `Verdict.checker` of a follow-up check that did not finish."""
 
 
 def analyze(
@@ -84,7 +61,9 @@ def analyze(
 
     # From here on, verdicts are only added, and never edited.
     if run is not None:
-        return _build_run_result(history, verdicts, run, checkers, budget, named)
+        from splitbrain.harness.analysis.run_result import build_run_result  # it loads what runs need
+
+        return build_run_result(history, verdicts, run, checkers, budget, named)
     why_untested = Coverage().check(history, Budget()).reason
     return results.build_history_result(
         history, verdicts, assess_faults(history), title=title, why_untested=why_untested, named=named
@@ -100,93 +79,3 @@ def _choose_extra_checkers(run: RunFacts | None) -> list[Checker]:
         return [*run.log_checkers, Statistics()]
     availability = Availability(thresholds.success_share_min, thresholds.unavailable_s_max)
     return [*run.log_checkers, availability, Statistics()]
-
-
-def _build_run_result(
-    history: History,
-    verdicts: Sequence[Verdict],
-    run: RunFacts,
-    checkers: Sequence[Checker],
-    budget: Budget,
-    named: Sequence[str],
-) -> Result:
-    """Build the result of one of our runs, with verdicts on its servers and on the test itself."""
-    plan = run.plan
-    recorded = RecordedRun(
-        history=history,
-        plan=plan,
-        servers=run.servers,
-        unread_logs=run.unread_logs,
-        caveats=list(dict.fromkeys(verdict.caveat for verdict in verdicts if verdict.caveat)),
-    )
-    requirements = check_requirements(recorded, run.requirements)
-    errors = find_most_common(recorded.errors)
-    checked = CheckedRun(
-        plan=plan,
-        history=history,
-        faults=recorded.faults,
-        verdicts=(*verdicts, *_check_cluster(recorded), outcome.build_coverage_verdict(requirements, errors, recorded)),
-        servers=run.servers,
-        guarantees=run.guarantees,
-    )
-    checked = _find_masked_violations(checked, checkers, budget, compares_by_reading=run.compares_by_reading)
-    findings = list_findings(checked)
-    decision = outcome.decide(checked.verdicts, findings, run.failure, scope=Scope(named, run.unchecked, recorded))
-
-    title = results.format_title(plan)
-    unguaranteed = describe_unguaranteed(checked, findings)
-    result = results.build_result(
-        history, checked.verdicts, decision, title, recorded.faults, plan.nemesis, recorded.recovery_times
-    )
-    return msgspec.structs.replace(
-        result,
-        headline=results.write_run_headline(decision, recorded.faults, requirements, run.unchecked, unguaranteed),
-        findings=tuple(findings),
-        symptoms=tuple(explain_symptoms(checked, findings)),
-        plan=msgspec.to_builtins(plan.masked()),
-        repeat=run.repeat,
-        requirements=requirements,
-        exit_count=len(recorded.exits),
-        omitted=run.omitted,
-        limitations=run.not_tested,
-        errors=errors if decision.outcome == "untested" else (),
-    )
-
-
-def _check_cluster(run: RecordedRun) -> list[Verdict]:
-    """Return the violations that need no checker: lost data, replicas that differ, and servers that failed."""
-    verdicts = []
-    # A server that is still loading may say that the data does not exist, and serve a read later.
-    if not list_late_readers(run):
-        verdicts.append(check_data_exists(run.history, run.faults, run.plan.nodes))
-    if run.servers is not None:
-        verdicts.append(check_replicas(run.servers, run.faults))
-        verdicts.append(check_servers(run.servers, run.faults, run.upgrades.values()))
-        verdicts.append(check_recovery(run))
-    return [_name_services(verdict, run.plan) for verdict in verdicts if verdict is not None]
-
-
-def _name_services(verdict: Verdict, plan: Plan) -> Verdict:
-    rename = plan.name_services
-    anomalies = tuple(msgspec.structs.replace(each, sentence=rename(each.sentence)) for each in verdict.anomalies)
-    return msgspec.structs.replace(verdict, summary=rename(verdict.summary), anomalies=anomalies)
-
-
-def _find_masked_violations(
-    run: CheckedRun, checkers: Sequence[Checker], budget: Budget, *, compares_by_reading: bool
-) -> CheckedRun:
-    """Add the bugs that exempted anomalies hide: those behind stale reads, and those from before an exemption."""
-    verdicts = list(run.verdicts)
-    try:
-        if run.anomalies and run.guarantees is not None and not violates_guarantee(run):
-            hidden = find_hidden_violations(run.history, checkers, budget, compares_by_reading=compares_by_reading)
-            verdicts.extend(hidden)
-            extended = replace(run, verdicts=tuple(verdicts))
-            if violates_guarantee(extended):  # otherwise they only repeat what is expected, and are dropped
-                run = extended
-            verdicts = list(run.verdicts)
-        verdicts.extend(find_early_violations(run, checkers, budget, compares_by_reading=compares_by_reading))
-    except UndecidedError as error:  # the verdicts that were found until then stay
-        summary = f"The exempted anomalies may hide others: {error}."
-        verdicts.append(Verdict(checker=UNDECIDED, answer="unknown", summary=summary))
-    return replace(run, verdicts=tuple(verdicts))

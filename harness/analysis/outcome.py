@@ -23,7 +23,6 @@ from splitbrain.base.output import escape_unencodable
 from splitbrain.base.words import join_words
 from splitbrain.harness.analysis.rows import Scope, build_rows
 from splitbrain.harness.health.activity import Coverage, write_reason
-from splitbrain.harness.health.recorded_run import RecordedRun
 from splitbrain.verdicts.anomalies import count_anomalies
 from splitbrain.verdicts.result import (
     MOSTLY_UNAVAILABLE,
@@ -38,6 +37,7 @@ from splitbrain.verdicts.verdict import FAILED, MISSED_WRITES, Outcome, Verdict,
 
 if TYPE_CHECKING:
     from splitbrain.harness.analysis.run_facts import Failure
+    from splitbrain.harness.health.recorded_run import RecordedRun
 
 _GUARANTEE_LABELS: Final = {
     "at-least-once": "at-least-once delivery",

@@ -15,7 +15,6 @@ from splitbrain.base.words import format_count, join_words
 from splitbrain.harness.analysis.outcome import Decision, decide, format_guarantees
 from splitbrain.harness.analysis.rows import Scope, build_rows
 from splitbrain.harness.health.availability import measure_faults
-from splitbrain.harness.health.recovery_times import FaultRecovery
 from splitbrain.history import History
 from splitbrain.history.circumstances import count_hits, list_circumstances
 from splitbrain.history.clock_readings import list_clock_readings
@@ -38,6 +37,7 @@ from splitbrain.verdicts.verdict import FAILED, Outcome, Verdict
 
 if TYPE_CHECKING:
     from splitbrain.harness.analysis.run_facts import Failure
+    from splitbrain.harness.health.recovery_times import FaultRecovery
 
 KINDS_NAMED_MAX: Final = 4
 """The most fault types that a headline names."""

@@ -13,12 +13,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from itertools import islice
-from typing import Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from msgspec.structs import replace
 
 from splitbrain.base.words import format_count
-from splitbrain.harness.health.recorded_run import REPLICA_READS, RecordedRun
+from splitbrain.harness.health.activity import REPLICA_READS
 from splitbrain.history.final_responses import served_concurrently
 from splitbrain.history.functions import is_read_only
 from splitbrain.history.op import FINAL_READS
@@ -33,6 +33,9 @@ from splitbrain.verdicts.hierarchy import (
 )
 from splitbrain.verdicts.result import Finding, GuaranteeRow, RowOutcome
 from splitbrain.verdicts.verdict import Verdict
+
+if TYPE_CHECKING:
+    from splitbrain.harness.health.recorded_run import RecordedRun
 
 _ORDER: Final = {name: position for position, name in enumerate(OBJECTS)}
 

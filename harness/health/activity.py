@@ -25,6 +25,8 @@ from splitbrain.history.reasons import Reason, find_reason
 from splitbrain.verdicts.result import CoverageGap, ErrorCount
 from splitbrain.verdicts.verdict import Verdict
 
+REPLICA_READS: Final = ("follower", "replica", "session", "bounded")
+"""The values of `--read` that ask for reads from replicas. They override `--only-leader-answers`."""
 _READING: Final = frozenset({*READS, "txn"})
 _WRITING: Final = frozenset({*WRITES, "txn"})
 ERRORS_QUOTED: Final = 3

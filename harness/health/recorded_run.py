@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 import numpy as np
 import numpy.typing as npt
 
-from splitbrain.harness.health.activity import count_errors
+from splitbrain.harness.health.activity import REPLICA_READS, count_errors
 from splitbrain.harness.health.node_exemptions import may_stay_down
 from splitbrain.harness.health.recovery_times import (
     FaultRecovery,
@@ -48,8 +48,6 @@ FINAL_READ_FUNCTIONS: Final = ("read", "txn", "contains", "drain")
 ADVICE_RERUN: Final = "Rerun the test and let it finish."
 LEADER_READS: Final = ("leader", "leader-local", "lease", "primary")
 """The values of `--read` that declare, for any system, that only the leader serves reads."""
-REPLICA_READS: Final = ("follower", "replica", "session", "bounded")
-"""The values that ask for reads from replicas. They override `--only-leader-answers`."""
 
 Rows = npt.NDArray[np.bool_]
 """A mask of shape (operations,), such as [True, False, True] for the first and the third operation."""

@@ -1,6 +1,6 @@
 """Builds the counterexample of a run or of a history file.
 
-`build_counterexample` takes these steps:
+`build_counterexample` takes these steps, all but the first in `violation.py`:
 
 1. Derive each node's roles and faults over time (`nodes.py`).
 2. Make a group of each finding, the worst first (`groups.py`). Without any, the counterexample says what was tested.
@@ -14,94 +14,37 @@
 
 from __future__ import annotations
 
-import dataclasses
 from collections import Counter
-from collections.abc import Container, Iterable, Mapping, Sequence
-from dataclasses import dataclass
-from functools import partial
+from collections.abc import Sequence
 from typing import Final
 
 from msgspec import ValidationError, convert
 from msgspec.structs import replace
 
 from splitbrain.base.memory import gc_paused
-from splitbrain.base.words import format_number
-from splitbrain.history import History
-from splitbrain.history.servers import Overrun
 from splitbrain.history.upgrades import find_upgrades
 from splitbrain.plan.plan import Service
-from splitbrain.reports.counterexample.calls import ClientCall, label_call
-from splitbrain.reports.counterexample.deciding_facts import (
-    NEEDS_NO_FAULT,
-    CheckPrefix,
-    is_proven_before_faults,
-    list_deciding_facts,
-    needs_no_fault,
-)
-from splitbrain.reports.counterexample.examples import AnomalyExample, choose_example, find_missed_writes
-from splitbrain.reports.counterexample.exchanges import list_disturbed, list_http_exchanges
-from splitbrain.reports.counterexample.explanation import FindDeviations, explain_example
-from splitbrain.reports.counterexample.faults import backdate_fault_ends, find_injections_ns
-from splitbrain.reports.counterexample.groups import group_anomalies, with_counterexample
-from splitbrain.reports.counterexample.links import build_links, describe_cycle, name_transactions
-from splitbrain.reports.counterexample.logs import LogEvent
-from splitbrain.reports.counterexample.losses import mark_loss, narrow_loss
-from splitbrain.reports.counterexample.nodes import build_node_rows, with_fault_starts
-from splitbrain.reports.counterexample.relations import Relations, find_deletion
-from splitbrain.reports.counterexample.services import advise, with_service_names
-from splitbrain.reports.counterexample.shards import select_shards
-from splitbrain.reports.counterexample.steps import StepBuilder, find_deleted_changes
+from splitbrain.reports.counterexample.faults import backdate_fault_ends
+from splitbrain.reports.counterexample.nodes import build_node_rows
+from splitbrain.reports.counterexample.services import with_service_names
+from splitbrain.reports.counterexample.sources import CounterexampleSources
 from splitbrain.reports.counterexample.structure import (
-    AnomalyGroup,
     Counterexample,
-    CounterexampleOperation,
     NodeRow,
-    Step,
-    Why,
 )
-from splitbrain.reports.counterexample.supporting_operations import add_supporting_operations
-from splitbrain.reports.counterexample.symptoms import regroup
 from splitbrain.reports.coverage import list_guarantee_rows, list_untested
 from splitbrain.reports.summary import NO_ANOMALIES
-from splitbrain.reports.text import LABEL_LIMIT, NOTE_LIMIT, PARAGRAPH_LIMIT, SENTENCE_LIMIT, TITLE_LIMIT, sanitize
-from splitbrain.verdicts.anomalies import find_kind, list_anomalies, merge_symptoms
-from splitbrain.verdicts.result import Finding, Result
-from splitbrain.verdicts.verdict import Anomaly, AnomalyKind
+from splitbrain.reports.text import NOTE_LIMIT, PARAGRAPH_LIMIT, SENTENCE_LIMIT, TITLE_LIMIT, sanitize
+from splitbrain.verdicts.anomalies import count_findings
+from splitbrain.verdicts.result import Result
 
 NODES_MAX: Final = 1000
 """A stored plan is not trusted. If it claims more nodes than this, its count is ignored."""
-POSIX_ONLY_NOTE: Final = (
-    "POSIX allows this damage, but ext4 does not cause all of it: ext4 persists directory changes at any sync, and"
-    " tears an append only between pages. The bug may still occur on ext4."
-)
 _HEADLINES_WITHOUT_FINDING: Final = {
     "valid": NO_ANOMALIES,
     "infrastructure": "The run failed",
     "harness": "Internal error in splitbrain",
 }
-
-
-@dataclass(frozen=True)
-class CounterexampleSources:
-    """The inputs of a counterexample, besides the result. Every field is optional.
-
-    Attributes:
-        history: None if it cannot be read.
-        events: The events in the nodes' logs, by time.
-        tried: What experiments showed about the cause, as sentences.
-        needed_faults: The ids of the faults that were enough to reproduce the failure; None if it was not reproduced.
-        slow_stops: The stops that ended with a kill.
-        find_deviations: Tries single deviations on a key of the history. That takes checkers, which reports lack.
-        check_prefix: Checks the history before an event again, and returns the names of its anomalies.
-    """
-
-    history: History | None = None
-    events: Sequence[LogEvent] = ()
-    tried: Sequence[str] = ()
-    needed_faults: Sequence[str] | None = None
-    slow_stops: Sequence[Overrun] = ()
-    find_deviations: FindDeviations = lambda _key: ()
-    check_prefix: CheckPrefix = lambda _index: ()
 
 
 @gc_paused()
@@ -111,84 +54,27 @@ def build_counterexample(result: Result, sources: CounterexampleSources) -> Coun
     Raises:
         DeadlineExceeded: The caller's deadline passed while the history was searched.
     """
-    warnings = tuple(sanitize(gap.detail, PARAGRAPH_LIMIT) for gap in result.gaps if gap.is_warning)
-    return with_service_names(replace(_build(result, sources), warnings=warnings))
-
-
-def _build(result: Result, sources: CounterexampleSources) -> Counterexample:
-    history = sources.history
-    operations = None
-    if history is not None:
-        operations = history.operations
-        result = replace(result, faults=backdate_fault_ends(result.faults, history.fault_events))
+    if sources.history is not None:
+        result = replace(result, faults=backdate_fault_ends(result.faults, sources.history.fault_events))
     nodes = _build_node_rows(result, sources)
-    groups = group_anomalies(result, operations, nodes)
-    if not groups:
-        return Counterexample(
+    if result.findings or count_findings(result.verdicts):
+        from splitbrain.reports.counterexample.violation import explain_findings  # it loads most of this package
+
+        counterexample = explain_findings(result, sources, nodes)
+    else:
+        counterexample = Counterexample(
             headline=_make_headline_without_finding(result),
             summary=sanitize(result.headline, SENTENCE_LIMIT),
             nodes=tuple(nodes.values()),
-            forced_kills=_list_forced_kills(result, sources),
-            guarantees=list_guarantee_rows(result),
-            untested=tuple(list_untested(result)),
         )
-
-    symptom_examples: Mapping[str, Sequence[AnomalyExample]] = {}
-    if history is not None:
-        groups, symptom_examples = regroup(groups, result, history.operations, nodes)
-    # Beside a violation, only the rows of the guarantees speak of unclear anomalies.
-    unclear = {finding.kind.name for finding in merge_symptoms(result) if finding.is_unclear}
-    if groups[0].name not in unclear:
-        groups = [group for group in groups if group.name not in unclear]
-    worst_kind = _find_group_kind(result, groups[0])
-    if worst_kind.is_lost_write:
-        groups[0] = _with_covered_writes(groups[0], sources)
-
-    example = _choose_example(result, sources, groups[0], symptom_examples)
-    if example is None or history is None:
-        anomaly = _find_first_anomaly(result, groups[0])
-        summary = "" if anomaly is None else sanitize(anomaly.sentence, SENTENCE_LIMIT)
-        if anomaly is not None and history is not None and is_proven_before_faults(anomaly, worst_kind, history):
-            summary += f" {NEEDS_NO_FAULT}"
-        is_posix_only = anomaly is not None and any(
-            anomaly.key in fault.posix_only for fault in result.faults if fault.fault in anomaly.faults
-        )
-        counterexample = Counterexample(headline=groups[0].headline, summary=summary, nodes=tuple(nodes.values()))
-    else:
-        if worst_kind.witness == "missed change":
-            groups[0] = with_counterexample(groups[0], example.decisive, nodes)
-        relations = _relate(example, result, sources, history, nodes)
-        smallest = explain_example(relations, worst_kind, groups[0].keys, history.operations, sources.find_deviations)
-        if smallest.example is not example:
-            relations = _relate(smallest.example, result, sources, history, nodes)
-        counterexample = _describe_example(relations, smallest.text, groups[0], result, history)
-        facts = list(list_deciding_facts(relations.example, worst_kind, counterexample.moments, history))
-        if needs_no_fault(relations.example, worst_kind, history, sources.check_prefix):
-            facts.append(NEEDS_NO_FAULT)
-        sentences = [*facts, counterexample.explanation, advise(relations, groups[0].name)]
-        counterexample = replace(
-            counterexample,
-            headline=smallest.headline or counterexample.headline,
-            explanation=" ".join(filter(None, sentences)),
-            exchanges=list_http_exchanges(counterexample.operations, history),
-        )
-        example = relations.example
-        shown = {step.fault for step in counterexample.moments}
-        is_posix_only = any(fault.posix_only for fault in result.faults if fault.fault in shown)
-    advice = [sanitize(verdict.advice) for verdict in result.verdicts if verdict.answer == "invalid" and verdict.advice]
-    return replace(
+    counterexample = replace(
         counterexample,
-        headline=f"Unclear: {counterexample.headline}" if groups[0].name in unclear else counterexample.headline,
-        explanation=" ".join([counterexample.explanation, *advice]).strip(),
-        why=_explain_group(result, groups[0]),
-        tried=tuple(sanitize(sentence) for sentence in sources.tried),
         forced_kills=_list_forced_kills(result, sources),
-        damage_note=POSIX_ONLY_NOTE if is_posix_only else "",
-        disturbed=() if history is None else list_disturbed(example, history),
-        groups=tuple(groups),
         guarantees=list_guarantee_rows(result),
         untested=tuple(list_untested(result)),
+        warnings=tuple(sanitize(gap.detail, PARAGRAPH_LIMIT) for gap in result.gaps if gap.is_warning),
     )
+    return with_service_names(counterexample)
 
 
 def _build_node_rows(result: Result, sources: CounterexampleSources) -> dict[str, NodeRow]:
@@ -224,251 +110,6 @@ def _list_forced_kills(result: Result, sources: CounterexampleSources) -> tuple[
             kills[f"{node} had its server killed to heal the {fault.kind} fault."] += 1
     sentences = [text if count == 1 else f"{text} That happened {count} times." for text, count in kills.items()]
     return tuple(sanitize(sentence) for sentence in sentences)
-
-
-def _with_covered_writes(group: AnomalyGroup, sources: CounterexampleSources) -> AnomalyGroup:
-    """Add to a group of lost writes how many more a node deleted, which no read could notice."""
-    if group.limit or sources.history is None:
-        return group
-    deleted = find_deleted_changes(sources.history.operations, sources.events)
-    covered = deleted.difference(group.ops)
-    if not covered:
-        return group
-    return replace(group, more=f"another {format_number(len(covered))} were deleted, but later writes cover them")
-
-
-def _find_group_kind(result: Result, group: AnomalyGroup) -> AnomalyKind:
-    for symptom in result.symptoms:
-        if symptom.kind.name == group.name:
-            return symptom.kind
-    return find_kind(group.name, group.guarantee, result.verdicts)
-
-
-def _explain_group(result: Result, group: AnomalyGroup) -> Why | None:
-    for finding in (*merge_symptoms(result), *result.findings):
-        if finding.kind.name == group.name:
-            if finding.is_unclear:
-                reason = sanitize(finding.reason)
-                text = f"This is neither a bug nor a pass: {reason}."
-                return Why(guaranteed=False, text=text, reason=reason, is_unclear=True)
-            # Only the user says what a custom system guarantees.
-            is_declared = result.plan.get("system") == "custom" and group.guarantee in result.plan.get("check", ())
-            if finding.guaranteed and is_declared:
-                return Why(guaranteed=True, text="Your plan requires this guarantee.", reason=sanitize(finding.reason))
-            return _format_why(finding)
-    return None
-
-
-def _format_why(finding: Finding) -> Why | None:
-    if finding.guaranteed is None:
-        return None
-    reason = sanitize(finding.reason)
-    if finding.guaranteed:
-        # The other guarantees of a finding may be exempt in part, so only `breaks` is safe to name.
-        guarantee = sanitize(finding.kind.breaks, LABEL_LIMIT) or "that it cannot happen"
-        return Why(guaranteed=True, text=f"This is a bug: this configuration guarantees {guarantee}.", reason=reason)
-    if not finding.remedy:
-        return Why(guaranteed=False, text=f"Expected in this configuration: {reason}.", reason=reason)
-    option = sanitize(finding.option, limit=80)
-    remedy = sanitize(finding.remedy, limit=80)
-    text = f"Expected with {option}: {reason}."
-    return Why(guaranteed=False, text=text, reason=reason, option=option, remedy=remedy)
-
-
-def _find_first_anomaly(result: Result, group: AnomalyGroup) -> Anomaly | None:
-    """Return the group's first anomaly, or else any."""
-    anomalies = [numbered.anomaly for numbered in list_anomalies(result)]
-    candidates = [anomaly for anomaly in anomalies if anomaly.name == group.name] or anomalies
-    return candidates[0] if candidates else None
-
-
-# ── choosing the example ─────────────────────────────────────────────────────────────────────────────────────────────
-
-
-def _choose_example(
-    result: Result,
-    sources: CounterexampleSources,
-    group: AnomalyGroup,
-    symptom_examples: Mapping[str, Sequence[AnomalyExample]],
-) -> AnomalyExample | None:
-    """Return the simplest example of a group; None if it has no operations, as when a server has exited."""
-    history = sources.history
-    if history is None:
-        return None
-    anomalies = [numbered.anomaly for numbered in list_anomalies(result)]
-    keys = [anomaly.key for anomaly in anomalies if anomaly.ops]
-    violates_linearizability = any(anomaly.guarantee == "linearizability" for anomaly in anomalies)
-    # Our own searches compare the events of different clients, which a history in session order does not allow.
-    has_total_order = history.header.order != "session"
-
-    candidates = list(symptom_examples.get(group.name, ()))
-    kind = _find_group_kind(result, group)
-    if early := [anomaly for anomaly in anomalies if anomaly.name == group.name and anomaly.proven_ns is not None]:
-        anomalies = early  # an exemption may cover any other example
-    elif kind.is_lost_write and has_total_order:
-        missing_since = partial(_find_loss_ns, lost_writes=set(group.ops), events=sources.events)
-        candidates += find_missed_writes(history, kind, keys, missing_since)
-    elif kind.witness == "missed change" and violates_linearizability and has_total_order:
-        candidates += find_missed_writes(history, kind, keys, missing_since=lambda _: 0)
-
-    # The cases of a symptom take the place of the anomalies with its name.
-    example = choose_example(history, kind, () if group.name in symptom_examples else anomalies, candidates)
-    if example is None:
-        return None
-    if example.anomaly is not None and example.anomaly.guarantee == "liveness":
-        fault = str(example.anomaly.certificate.get("fault", ""))
-        return dataclasses.replace(example, fault=fault, summary=sanitize(example.anomaly.sentence, PARAGRAPH_LIMIT))
-    example = add_supporting_operations(history.operations, example)
-    if has_total_order:
-        example = narrow_loss(history.operations, example)
-    return mark_loss(example, kind)
-
-
-def _find_loss_ns(write: ClientCall, lost_writes: Container[int], events: Sequence[LogEvent]) -> int | None:
-    """Return when a write was deleted; 0 if only the final reads show that it is gone; None if nothing does."""
-    deletion = find_deletion(write, events)
-    if deletion is not None:
-        return deletion.time_ns
-    return 0 if write.index in lost_writes else None
-
-
-# ── showing the example ──────────────────────────────────────────────────────────────────────────────────────────────
-
-
-def _relate(
-    example: AnomalyExample,
-    result: Result,
-    sources: CounterexampleSources,
-    history: History,
-    nodes: Mapping[str, NodeRow],
-) -> Relations:
-    is_foreign = not result.plan and not history.header.splitbrain  # other tools do not verify their faults
-    return Relations(
-        example=example,
-        faults=[fault for fault in result.faults if fault.proven or fault.file_damage or is_foreign],
-        events=select_shards(sources.events, example, history),
-        has_shards=any(event.shard for event in sources.events),
-        nodes=nodes,
-        needed_faults=sources.needed_faults,
-    )
-
-
-def _describe_example(
-    relations: Relations, explanation: str, worst_group: AnomalyGroup, result: Result, history: History
-) -> Counterexample:
-    """Build the parts of the counterexample that depend on its example."""
-    example = relations.example
-    names = name_transactions(example)
-    builder = StepBuilder(
-        operations=history.operations,
-        relations=relations,
-        names=names,
-        injected_ns=find_injections_ns(history.fault_events),
-    )
-    steps = tuple(map(_mark_ambiguous_time, builder.build_steps()))
-    links = build_links(example, names)
-
-    if links:
-        summary = conclusion = describe_cycle(links)
-    else:
-        summary = example.summary
-        # If the line of the decisive operation already says what is wrong, no conclusion repeats it.
-        conclusion = "" if example.ending else example.summary
-    if not conclusion and not explanation and not relations.is_explained:
-        conclusion = _find_other_cause(result, example)
-
-    headline = worst_group.headline
-    if len(example.calls) == 1:
-        headline = sanitize(_find_group_kind(result, worst_group).alone, TITLE_LIMIT) or headline
-    return Counterexample(
-        headline=headline,
-        summary=summary,
-        moments=steps,
-        conclusion=conclusion,
-        explanation=explanation,
-        operations=_build_operations(example, names, steps, history),
-        links=links,
-        nodes=_fit_nodes_to_steps(relations.nodes.values(), steps),
-    )
-
-
-def _mark_ambiguous_time(step: Step) -> Step:
-    if step.log is None or not step.log.is_time_ambiguous:
-        return step
-    return replace(step, text=f"{step.text} (Clock skew makes this time ambiguous.)")
-
-
-def _find_other_cause(result: Result, example: AnomalyExample) -> str:
-    """Return what else may have caused the anomaly according to its checker, such as a client that retries."""
-    for numbered in list_anomalies(result):
-        if numbered.anomaly.decisive_op == example.decisive.index and numbered.anomaly.other_cause:
-            return sanitize(numbered.anomaly.other_cause)
-    return ""
-
-
-def _build_operations(
-    example: AnomalyExample, names: Mapping[int, str], steps: Sequence[Step], history: History
-) -> tuple[CounterexampleOperation, ...]:
-    step_numbers = {step.operation: step.number for step in steps}
-    operations = []
-    for call in example.shown_calls:
-        is_decisive = call is example.decisive
-        missing_value = example.value if is_decisive and call.result is not None else ""
-        operation = CounterexampleOperation(
-            index=call.index,
-            client=call.client,
-            name=names.get(call.index, ""),
-            text=label_call(call, missing_value),
-            status=call.status,
-            start_event=call.index,
-            stop_event=call.end,
-            moment=step_numbers.get(call.index, 0),
-            node=call.node,
-            start_ns=call.start_ns,
-            stop_ns=call.stop_ns,
-            decisive=is_decisive,
-            is_source=call in example.sources,
-            lines=_find_file_lines(call, history),
-        )
-        operations.append(operation)
-    return tuple(operations)
-
-
-def _find_file_lines(call: ClientCall, history: History) -> tuple[int, ...]:
-    """Return the lines of another tool's file that hold an operation's invocation and completion."""
-    lines = set()
-    for index in (call.index, call.end):
-        if index is not None and 0 <= index < len(history.lines):
-            lines.add(history.lines[index])
-    return tuple(sorted(lines))
-
-
-def _fit_nodes_to_steps(rows: Iterable[NodeRow], steps: Sequence[Step]) -> tuple[NodeRow, ...]:
-    """Give the nodes their places in the picture, and let their faults begin when the steps say."""
-    places = _assign_places(steps)
-    starts_ns = {step.fault: step.time_ns or 0 for step in steps if step.form == "fault"}
-    return tuple(replace(with_fault_starts(row, starts_ns), place=places.get(row.node, 0)) for row in rows)
-
-
-def _assign_places(steps: Sequence[Step]) -> dict[str, int]:
-    """Number the nodes for the picture, from 1.
-
-    An actor served an operation, was the leader or deleted entries, and a victim was the only target of a fault. Nodes
-    that are both come first, then the other actors, then the other victims, each in the order of the counterexample.
-    """
-    actors: list[str] = []
-    victims: list[str] = []
-    for step in steps:
-        if step.form not in ("fault", "healed"):
-            actors += step.nodes
-        elif step.form == "fault" and len(step.nodes) == 1:
-            victims += step.nodes
-    acting_victims = [node for node in victims if node in actors]
-    ordered = dict.fromkeys(acting_victims + actors + victims)
-    return {node: place for place, node in enumerate(ordered, 1)}
-
-
-# ── what was not found ───────────────────────────────────────────────────────────────────────────────────────────────
 
 
 def _make_headline_without_finding(result: Result) -> str:

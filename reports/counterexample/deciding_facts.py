@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from itertools import product
 from typing import Final
 
@@ -11,11 +11,10 @@ from splitbrain.history import Header, History
 from splitbrain.history.validate import is_pair
 from splitbrain.reports.counterexample.calls import ClientCall, format_call_value, normalize_micro_ops
 from splitbrain.reports.counterexample.examples import AnomalyExample, find_first_fault, written_value
+from splitbrain.reports.counterexample.sources import CheckPrefix
 from splitbrain.reports.counterexample.structure import Step
 from splitbrain.verdicts.verdict import Anomaly, AnomalyKind
 
-CheckPrefix = Callable[[int], Collection[str]]
-"""Takes the index of an event. Returns the names of the anomalies that the events before it show by themselves."""
 NEEDS_NO_FAULT: Final = "This happened before the first fault, so it needs no fault."
 
 

@@ -6,7 +6,7 @@ the repeated write instead.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -15,13 +15,12 @@ from splitbrain.history import Operations
 from splitbrain.reports.counterexample.calls import ClientCall, format_call_value, read_call
 from splitbrain.reports.counterexample.examples import AnomalyExample, describe_delay, sort_calls, written_value
 from splitbrain.reports.counterexample.relations import Relations
+from splitbrain.reports.counterexample.sources import FindDeviations
 from splitbrain.reports.rows import find_rows
 from splitbrain.reports.text import LABEL_LIMIT, format_name, sanitize
 from splitbrain.verdicts.deviation import Deviation
 from splitbrain.verdicts.verdict import AnomalyKind
 
-FindDeviations = Callable[[Any], Sequence[Deviation]]
-"""Takes a key. Returns the single deviations that explain all that went wrong on it, the likeliest first."""
 KEYS_MAX: Final = 5
 """If a finding has more keys, only that of the example is explained."""
 ALTERNATIVES_MAX: Final = 2

@@ -11,9 +11,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from splitbrain.reports.counterexample.build import CounterexampleSources
 from splitbrain.reports.counterexample.calls import describe_call, read_call
 from splitbrain.reports.counterexample.faults import backdate_fault_ends, describe_fault_end, describe_fault_start
+from splitbrain.reports.counterexample.sources import CounterexampleSources
 from splitbrain.verdicts.result import Result
 from splitbrain.verdicts.verdict import Anomaly
 

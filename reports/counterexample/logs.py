@@ -40,9 +40,10 @@ import msgspec
 
 from splitbrain.base.deadline import check_deadline
 from splitbrain.base.memory import read_bounded
-from splitbrain.history.op import Op, Version
+from splitbrain.history.op import Op
 from splitbrain.history.profile import INFERRED, list_leader_observations, read_shard_leaders
 from splitbrain.reports.counterexample.skew import NO_SKEW, CorrectedTime, NodeClocks
+from splitbrain.reports.counterexample.sources import LogEvent
 from splitbrain.reports.counterexample.structure import LogLine
 from splitbrain.reports.text import LABEL_LIMIT, sanitize
 
@@ -99,35 +100,6 @@ class Origin:
     clock_ns: int
     wall_ns: int
     collected_ns: float = math.inf
-
-
-@dataclass(frozen=True)
-class LogEvent:
-    """One event in a node's log. The module docstring lists the kinds, and the groups that fill the fields.
-
-    Attributes:
-        log: None for an election that the harness saw itself.
-        log_end: The (generation, index) of the last entry in the node's replicated log.
-        is_inferred: Whether the harness guessed the leader, because the system does not name it.
-        shard: In a sharded system, the number of the shard that the event is about; else 0.
-    """
-
-    time_ns: int
-    node: str
-    kind: str
-    log: LogLine | None
-    generation: int = 0
-    leader: str = ""
-    count: int = 0
-    after: int | None = None
-    log_end: Version | None = None
-    is_inferred: bool = False
-    shard: int = 0
-
-    @property
-    def is_time_ambiguous(self) -> bool:
-        """Whether a skewed clock makes its time ambiguous."""
-        return self.log is not None and self.log.is_time_ambiguous
 
 
 @dataclass(frozen=True)

@@ -18,7 +18,7 @@ from msgspec.structs import replace
 
 from splitbrain.history.upgrades import UPGRADE, NodeUpgrade
 from splitbrain.reports.counterexample.faults import find_sides
-from splitbrain.reports.counterexample.logs import LogEvent
+from splitbrain.reports.counterexample.sources import LogEvent
 from splitbrain.reports.counterexample.structure import LogMark, NodeFault, NodeRow, RoleSpan, State, VersionSpan
 from splitbrain.reports.text import NAME_LIMIT, WORD_LIMIT, sanitize
 from splitbrain.verdicts.result import FaultEvidence

@@ -46,8 +46,8 @@ from typing import Final
 
 from splitbrain.reports.counterexample.calls import ClientCall
 from splitbrain.reports.counterexample.examples import AnomalyExample
-from splitbrain.reports.counterexample.logs import LogEvent
 from splitbrain.reports.counterexample.nodes import role_at
+from splitbrain.reports.counterexample.sources import LogEvent
 from splitbrain.reports.counterexample.structure import NodeRow
 from splitbrain.verdicts.damage import find_earlier_damage, has_damaged
 from splitbrain.verdicts.result import FaultEvidence

@@ -7,13 +7,15 @@ Limitations: the advice names only the usual causes.
 
 from __future__ import annotations
 
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
 from splitbrain.base.words import name_services
-from splitbrain.reports.counterexample.relations import Relations
 from splitbrain.reports.counterexample.structure import AnomalyGroup, Counterexample
+
+if TYPE_CHECKING:
+    from splitbrain.reports.counterexample.relations import Relations
 
 ADVICE: Final = {
     "other-keys-value": "Look for a driver whose responses are out of step after a timeout or a reconnect.",

@@ -16,8 +16,8 @@ from splitbrain.history.faults import fault_windows
 from splitbrain.history.functions import may_write
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.reports.counterexample.examples import AnomalyExample
-from splitbrain.reports.counterexample.logs import LogEvent
 from splitbrain.reports.counterexample.relations import response_ns
+from splitbrain.reports.counterexample.sources import LogEvent
 
 BEFORE_RESPONSE_NS: Final = 1_000_000
 

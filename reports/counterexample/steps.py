@@ -29,7 +29,6 @@ from splitbrain.history.upgrades import NEW, OLD
 from splitbrain.reports.counterexample.calls import ClientCall, describe_call, format_call_value, read_call
 from splitbrain.reports.counterexample.examples import AnomalyExample, written_value
 from splitbrain.reports.counterexample.faults import describe_fault_end, describe_fault_start
-from splitbrain.reports.counterexample.logs import LogEvent
 from splitbrain.reports.counterexample.nodes import fault_at, role_at
 from splitbrain.reports.counterexample.relations import (
     EXPLAINS,
@@ -39,6 +38,7 @@ from splitbrain.reports.counterexample.relations import (
     find_followed_leader,
     response_ns,
 )
+from splitbrain.reports.counterexample.sources import LogEvent
 from splitbrain.reports.counterexample.structure import Form, LogLine, NodeRow, RoleSpan, Step
 from splitbrain.reports.text import format_pause
 from splitbrain.verdicts.result import FaultEvidence

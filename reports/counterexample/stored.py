@@ -15,10 +15,8 @@ from splitbrain.history import History
 from splitbrain.history.reader import read_history
 from splitbrain.history.servers import read_servers
 from splitbrain.interfaces.environment_kind import environment_traits
-from splitbrain.reports.counterexample.build import CounterexampleSources
 from splitbrain.reports.counterexample.logs import (
     COMMON_EVENTS,
-    LogEvent,
     Origin,
     TimedLogLine,
     find_seen_leaders,
@@ -28,6 +26,7 @@ from splitbrain.reports.counterexample.logs import (
 )
 from splitbrain.reports.counterexample.shards import backdate_takeovers
 from splitbrain.reports.counterexample.skew import NO_SKEW, NodeClocks, read_node_clocks
+from splitbrain.reports.counterexample.sources import CounterexampleSources, LogEvent
 from splitbrain.verdicts.anomalies import list_anomalies
 from splitbrain.verdicts.result import Result
 

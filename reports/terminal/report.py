@@ -20,7 +20,7 @@ import shlex
 import textwrap
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from rich.cells import cell_len, set_cell_size
 from rich.console import Console
@@ -29,9 +29,7 @@ from rich.text import Text
 from splitbrain.archive.store import Run
 from splitbrain.base.plugin_files import add_to_command
 from splitbrain.base.words import format_count
-from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.interfaces.failover import find_failover
-from splitbrain.interfaces.upgrades import parse_version
 from splitbrain.reports.counterexample import Counterexample
 from splitbrain.reports.counterexample.nodes import describe_versions
 from splitbrain.reports.counterexample.picture import ASCII, UNICODE, draw_counterexample, draw_run
@@ -73,6 +71,9 @@ from splitbrain.verdicts.anomalies import list_anomalies
 from splitbrain.verdicts.result import Result
 from splitbrain.verdicts.states import find_weakest_violated
 from splitbrain.verdicts.verdict import Verdict, flatten_verdicts
+
+if TYPE_CHECKING:
+    from splitbrain.interfaces.environment_kind import EnvironmentKind
 
 WIDEST: Final = 100
 """Wider lines are hard to read."""
@@ -475,6 +476,8 @@ class _ReportWriter:
             tested += f", {_describe_image(product['image'], product.get('digest', ''))}"
         yield from label("tested", sanitize(tested), max_lines=2)
         if "upgrade_image" in product:
+            from splitbrain.interfaces.upgrades import parse_version
+
             upgrade = _describe_image(product["upgrade_image"], product.get("upgrade_digest", ""))
             new_versions = [row.versions[1].version for row in self._counterexample.nodes if len(row.versions) > 1]
             if new_versions and parse_version(new_versions[0]):
@@ -506,15 +509,20 @@ class _ReportWriter:
 
     def _format_reproduce_command(self, run: Run) -> Text:
         path = _quote_run_directory(run)
-        is_simulated = environment_traits(self._result.plan.get("on")).is_simulated
+        is_simulated = self._find_environment().is_simulated
         can_replay = is_simulated or self._result.outcome == "violation"
         command = f"splitbrain replay {path}" if can_replay else f"splitbrain run {path}/plan.json"
         return _format_command("reproduce", add_to_command(command))
 
+    def _find_environment(self) -> EnvironmentKind:
+        from splitbrain.interfaces.environment_kind import environment_traits  # it loads what runs need
+
+        return environment_traits(self._result.plan.get("on"))
+
     def _find_untried_failover(self) -> str:
         """Return the fault type that forces a failover in this system, if a valid run omitted it; else ""."""
         plan = self._result.plan
-        if self._result.outcome != "valid" or environment_traits(plan.get("on")).attaches:
+        if self._result.outcome != "valid" or not plan or self._find_environment().attaches:
             return ""
         failover = find_failover(str(plan.get("system")))
         was_tried = any(fault.facts.effect == "fails over" for fault in self._result.faults)

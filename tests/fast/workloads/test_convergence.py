@@ -8,7 +8,7 @@ from splitbrain import run_plan
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.eventual.checker import Eventual
 from splitbrain.history.op import FINAL_READS, NEMESIS
-from splitbrain.reports.counterexample.build import CounterexampleSources, build_counterexample
+from splitbrain.reports.counterexample import CounterexampleSources, build_counterexample
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
 from splitbrain.workloads.convergence import CONVERGE_S
 from tests.support.oracle.verification import verify

@@ -26,9 +26,10 @@ from splitbrain.plan import Plan
 from splitbrain.reports.counterexample import Counterexample, CounterexampleSources, build_counterexample
 from splitbrain.reports.counterexample.calls import read_call
 from splitbrain.reports.counterexample.groups import group_anomalies, with_counterexample
-from splitbrain.reports.counterexample.logs import LogEvent, Origin, read_events, read_origin
+from splitbrain.reports.counterexample.logs import Origin, read_events, read_origin
 from splitbrain.reports.counterexample.nodes import build_node_rows
 from splitbrain.reports.counterexample.picture import draw_run
+from splitbrain.reports.counterexample.sources import LogEvent
 from splitbrain.reports.counterexample.structure import LogLine, NodeFault, NodeRow, RoleSpan, Why
 from splitbrain.reports.terminal.report import format_counterexample
 from splitbrain.system_under_test.leader_follower.guarantee_table import GUARANTEES

@@ -16,9 +16,10 @@ from splitbrain.harness.analysis.suites import suite_of
 from splitbrain.history import Header, History
 from splitbrain.history.op import LEADER_SEEN, NEMESIS, Op
 from splitbrain.reports.counterexample import CounterexampleSources, build_counterexample
-from splitbrain.reports.counterexample.logs import COMMON_EVENTS, LogEvent, Origin, find_seen_leaders, read_events
+from splitbrain.reports.counterexample.logs import COMMON_EVENTS, Origin, find_seen_leaders, read_events
 from splitbrain.reports.counterexample.nodes import build_node_rows
 from splitbrain.reports.counterexample.picture import draw_counterexample
+from splitbrain.reports.counterexample.sources import LogEvent
 from splitbrain.reports.counterexample.structure import LogLine
 from splitbrain.reports.html.picture import draw_counterexample as draw_for_page
 from splitbrain.verdicts.result import FaultEvidence
