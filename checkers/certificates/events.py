@@ -10,12 +10,13 @@ Verifiers compare keys and values as JSON text, in which 1, 1.0 and true differ.
 """
 
 import weakref
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from operator import attrgetter
 from typing import Any, Final, TypeVar
 
 import msgspec
 
-from splitbrain.base.deadline import with_deadline_checks
+from splitbrain.base.progress import with_progress
 from splitbrain.history import History
 from splitbrain.history.op import NEMESIS, Op, Version, encode_canonical
 
@@ -100,20 +101,20 @@ def cache_latest(read: Callable[[History], T]) -> Callable[[History], T]:
 @cache_latest
 def operations(history: History) -> Sequence[Operation]:
     """All client operations, in order of invocation."""
-    ops = []
+    return sorted(stream_operations(history), key=attrgetter("invoke"))
+
+
+def stream_operations(history: History) -> Iterator[Operation]:
+    """Yield each client operation when it completes, and then the pending ones. Only those are kept in memory."""
     pending_by_process: dict[Any, Operation] = {}
-    for event in with_deadline_checks(history.events):
+    for event in with_progress("verifying the certificate", history.events):
         if event.type == "invoke" and event.process != NEMESIS:
-            invoked = Operation(
-                begin=event,
-                invoke=event.index,
-                session=event.process if event.session is None else event.session,
-                f=event.f,
-                key=json_of(event.key),
-                argument=event.value,
-            )
-            ops.append(invoked)
-            pending_by_process[event.process] = invoked
+            if event.process in pending_by_process:
+                yield pending_by_process[event.process]
+            session = event.process if event.session is None else event.session
+            key = b"null" if event.key is None else json_of(event.key)
+            # This runs once per operation, and positional arguments are faster than keywords.
+            pending_by_process[event.process] = Operation(event, event.index, session, event.f, key, event.value)
             continue
         op = pending_by_process.pop(event.process, None)
         if op is None:
@@ -126,7 +127,8 @@ def operations(history: History) -> Sequence[Operation]:
             op.version = event.version
         if event.type == "fail":
             op.error = (event.error or "").partition(":")[0]
-    return ops
+        yield op
+    yield from pending_by_process.values()
 
 
 def select(ops: Iterable[Operation], *fs: str, kinds: Sequence[str] = ("ok", "info")) -> list[Operation]:

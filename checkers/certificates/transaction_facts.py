@@ -17,8 +17,8 @@ from typing import Any, Final
 
 import msgspec
 
-from splitbrain.base.deadline import with_deadline_checks
-from splitbrain.checkers.certificates.events import Operation, json_of, json_of_each, operations
+from splitbrain.base.deadline import require_time, with_deadline_checks
+from splitbrain.checkers.certificates.events import Operation, json_of, json_of_each, operations, stream_operations
 from splitbrain.history import History
 
 MICRO_OP_OF_FUNCTION: Final = {"read": "r", "append": "append", "write": "w"}
@@ -26,6 +26,8 @@ MICRO_OP_OF_FUNCTION: Final = {"read": "r", "append": "append", "write": "w"}
 WRITES: Final = ("w", "append")
 SCANS: Final = ("rr", "rp")
 """A range read and a predicate read."""
+FACTS_EVENTS_PER_S: Final = 40_000
+"""A `TxnHistory` takes about 2 kB per event. It is built only if it would be finished even at this speed."""
 
 
 class KeyMicroOp(msgspec.Struct, frozen=True, gc=False):
@@ -125,23 +127,24 @@ class Txn:
 
 
 class TxnHistory:
-    """All transactions of a history.
+    """All transactions of a history, or those among `ops`, which are in order of invocation.
 
     Attributes:
         has_real_time: Whether the events are in real-time order.
-        txns: By the index of their invocation.
+        txns: Those that a certificate may name, by the index of their invocation.
         initial, initial_elements: For each key, its initial value, and the elements if that is a list.
         lists: The keys that hold lists.
     """
 
-    def __init__(self, history: History) -> None:
+    def __init__(self, history: History, ops: Sequence[Operation] | None = None) -> None:
         self.has_real_time = history.header.order != "session"
-        self.txns = _parse_transactions(history)
+        self.txns = _parse_transactions(operations(history) if ops is None else ops, history.header.initial)
+        self._all_txns = list(self.txns.values())
         self.initial: dict[bytes, bytes] = {}
         self.initial_elements: dict[bytes, list[bytes]] = {}
         self.lists: set[bytes] = set()
         self._classify_keys(history.header.initial)
-        for txn in with_deadline_checks(self.txns.values()):
+        for txn in with_deadline_checks(self._all_txns):
             txn.replay(self.lists, self.initial_elements)
         self._phantoms: list[ExternalRead] = []  # the reads that `allow_phantoms` took from their transactions
 
@@ -150,17 +153,17 @@ class TxnHistory:
     @cached_property
     def writers(self) -> dict[tuple[bytes, bytes], list[Txn]]:
         """(key, value) → the transactions that wrote it and may have committed."""
-        return _index_writers(txn for txn in self.txns.values() if txn.kind != "fail")
+        return _index_writers(txn for txn in self._all_txns if txn.kind != "fail")
 
     @cached_property
     def aborted_writers(self) -> dict[tuple[bytes, bytes], list[Txn]]:
         """(key, value) → the transactions that wrote it and failed."""
-        return _index_writers(txn for txn in self.txns.values() if txn.kind == "fail")
+        return _index_writers(txn for txn in self._all_txns if txn.kind == "fail")
 
     @cached_property
     def seen(self) -> set[tuple[bytes, bytes]]:
         """Every (key, value or element) that a read returned."""
-        reads = [read for txn in self.txns.values() for read in txn.reads]
+        reads = [read for txn in self._all_txns for read in txn.reads]
         seen = set()
         for read in with_deadline_checks(reads + self._phantoms):
             for element in read.elements:
@@ -169,9 +172,9 @@ class TxnHistory:
 
     def _classify_keys(self, initial: Any) -> None:
         """Find the initial value of each key, and whether it is a list. Writes take precedence over reads."""
-        micro_ops = [micro_op for txn in self.txns.values() for micro_op in txn.micro_ops]
+        micro_ops = [micro_op for txn in self._all_txns for micro_op in txn.micro_ops]
         for key in {micro_op.key for micro_op in micro_ops}:
-            value = _get_initial(initial, json.loads(key))
+            value = get_initial(initial, json.loads(key))
             self.initial[key] = json_of(value)
             self.initial_elements[key] = []
             if isinstance(value, list):
@@ -219,7 +222,7 @@ class TxnHistory:
 
     def lists_read(self, key: bytes) -> set[tuple[bytes, ...]]:
         """Every list that was read from a key."""
-        return {value for txn in self.txns.values() for value in txn.values_read(key) if isinstance(value, tuple)}
+        return {value for txn in self._all_txns for value in txn.values_read(key) if isinstance(value, tuple)}
 
     def keep_acknowledged(self, key: bytes, elements: tuple[bytes, ...]) -> tuple[bytes, ...]:
         """The elements of a list that acknowledged transactions appended."""
@@ -253,29 +256,55 @@ def _index_writers(txns: Iterable[Txn]) -> dict[tuple[bytes, bytes], list[Txn]]:
 # ── reading the events ───────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _parse_transactions(history: History) -> dict[int, Txn]:
-    micro_ops_of = {}
-    for op in with_deadline_checks(operations(history)):
-        if op.f == "txn" or op.f in MICRO_OP_OF_FUNCTION:
-            micro_ops_of[op] = _parse_micro_ops(op)
+def read_related(history: History, invocations: Iterable[int]) -> TxnHistory | None:
+    """Read only the transactions that share a key with the given ones. Every fact about those keys is then complete.
+
+    Returns None if the history has scans, which read keys without naming them.
+    """
+    events = [history.events[index] for index in sorted(invocations)]
+    keys = {json_of(event.key) for event in events if event.f != "txn"}
+    keys |= {json_of(micro_op[1]) for event in events if event.f == "txn" for micro_op in event.value}
+    related = []
+    for op in filter(is_transaction, stream_operations(history)):
+        is_related = False
+        for f, key, _ in parse_micro_ops(op):
+            if f in SCANS:
+                return None
+            is_related = is_related or json_of(key) in keys
+        if is_related:
+            related.append(op)
+    require_time(2 * len(related) / FACTS_EVENTS_PER_S)
+    facts = TxnHistory(history, sorted(related, key=lambda op: op.invoke))
+    facts.txns = {index: txn for index, txn in facts.txns.items() if all(each.key in keys for each in txn.micro_ops)}
+    return facts
+
+
+def is_transaction(op: Operation) -> bool:
+    """Whether an operation is a transaction, or counts as one."""
+    return op.f == "txn" or op.f in MICRO_OP_OF_FUNCTION
+
+
+def _parse_transactions(ops: Sequence[Operation], initial: Any) -> dict[int, Txn]:
+    micro_ops_of = {op: parse_micro_ops(op) for op in with_deadline_checks(ops) if is_transaction(op)}
     all_micro_ops = [micro_op for micro_ops in micro_ops_of.values() for micro_op in micro_ops]
-    expander = _ScanExpander(all_micro_ops, history.header.initial)
+    expander = _ScanExpander(all_micro_ops, initial)
     return {
         op.invoke: Txn(op, expander.expand(micro_ops)) for op, micro_ops in with_deadline_checks(micro_ops_of.items())
     }
 
 
-def _parse_micro_ops(op: Operation) -> list[Any]:
+def parse_micro_ops(op: Operation) -> list[Any]:
     """Return [function, target, value] for each micro-op. The target is a key, a range or a predicate."""
     value = op.result if op.kind == "ok" else op.argument
     if op.f != "txn":
         return [[MICRO_OP_OF_FUNCTION[op.f], op.begin.key, value]]
-    return [
-        micro_op if len(micro_op) == 3 else [*micro_op, None][:3] for micro_op in value
-    ]  # a read may leave out its value
+    for micro_op in value:
+        if len(micro_op) != 3:  # a read may leave out its value
+            return [[*each, None][:3] for each in value]
+    return list(value)
 
 
-def _get_initial(initial: Any, key: Any) -> Any:
+def get_initial(initial: Any, key: Any) -> Any:
     """The header has one initial value for all keys, or a JSON object with one for each."""
     if not isinstance(initial, dict):
         return initial
@@ -336,8 +365,8 @@ class _ScanExpander:
     ) -> KeyMicroOp:
         """A micro-op on the virtual key that says whether `key` passes a predicate."""
         virtual_key = {"key": key, "is": predicate}
-        value = _get_initial(self.initial, virtual_key)
-        passed_at_first = _passes(_get_initial(self.initial, key), *predicate)
+        value = get_initial(self.initial, virtual_key)
+        passed_at_first = _passes(get_initial(self.initial, key), *predicate)
         if passes != passed_at_first:
             value = 1 if value is None else None
         return KeyMicroOp(number=number, f=f, key=json_of(virtual_key), value=value)

@@ -4,7 +4,7 @@ Definition (Biswas and Enea, "On the complexity of checking transactional consis
 isolation level if its committed transactions have an order in which every read returns the newest write that the level
 makes visible to it. `transaction_levels` says what each level makes visible.
 
-`transaction_orders` checks the order of a valid verdict. An anomaly has one of these rules:
+`transaction_replay` and `transaction_orders` check the order of a valid verdict. An anomaly has one of these rules:
 
     txn-read     a read that is wrong in any order; see the table below
     txn-cycle    a cycle of dependencies; see `transaction_edges`
@@ -35,28 +35,35 @@ The name of a cycle, such as G-single, is not verified: only that the level forb
 """
 
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from functools import partial
 from itertools import combinations, pairwise, product
 from typing import Any, Final
 
+from splitbrain.base.deadline import check_deadline, require_time
 from splitbrain.base.memory import gc_paused
 from splitbrain.checkers.certificates import Checks, describe_rule_not_violated
 from splitbrain.checkers.certificates.events import json_of
 from splitbrain.checkers.certificates.repeated_values import WitnessOrders
 from splitbrain.checkers.certificates.transaction_edges import EdgeRules
-from splitbrain.checkers.certificates.transaction_facts import Txn, TxnHistory
+from splitbrain.checkers.certificates.transaction_facts import FACTS_EVENTS_PER_S, Txn, TxnHistory, read_related
 from splitbrain.checkers.certificates.transaction_levels import LEVELS, Strength
 from splitbrain.checkers.certificates.transaction_orders import list_order_problems
+from splitbrain.checkers.certificates.transaction_replay import is_serial_order
 from splitbrain.history import History
 from splitbrain.verdicts.verdict import Anomaly, Verdict
 
-EVENTS_PER_S: Final = 100_000
-"""The peak throughput of this verifier, on short transactions. See benchmarks/checkers/default_check.py."""
+EVENTS_PER_S: Final = 500_000
+"""The peak throughput of this verifier, on a serial order. See benchmarks/checkers/default_check.py."""
 
 
 @gc_paused()
 def verify_transactions(history: History, verdict: Verdict) -> Checks:
     """Check the order, or each anomaly."""
+    with suppress(LookupError, TypeError, ValueError):  # the checks below report what is wrong
+        if _is_confirmed_in_one_pass(history, verdict):
+            return [lambda: ""] * max(1, len(verdict.anomalies))
+    require_time(2 * len(history.operations) / FACTS_EVENTS_PER_S)
     facts = TxnHistory(history)
     if str(verdict.certificate.get("level")).endswith("repeatable-read"):
         for txn in facts.txns.values():
@@ -66,13 +73,34 @@ def verify_transactions(history: History, verdict: Verdict) -> Checks:
     return [partial(_check_anomaly, facts, anomaly) for anomaly in verdict.anomalies]
 
 
-@gc_paused()
-def _check_valid(facts: TxnHistory, verdict: Verdict) -> str:
+def _is_confirmed_in_one_pass(history: History, verdict: Verdict) -> bool:
+    """Try to confirm a verdict with only a few transactions in memory. False refutes nothing."""
+    certificate = verdict.certificate
+    if verdict.answer == "valid":
+        if "order" not in certificate or _check_claims(verdict):
+            return False
+        return is_serial_order(history, certificate["order"], LEVELS[certificate["level"]])
+    if any(anomaly.rule not in ("txn-read", "txn-cycle") for anomaly in verdict.anomalies):
+        return False
+    facts = read_related(history, {index for anomaly in verdict.anomalies for index in anomaly.certificate["ops"]})
+    for anomaly in verdict.anomalies:
+        check_deadline()
+        if facts is None or _check_anomaly(facts, anomaly):
+            return False
+    return True
+
+
+def _check_claims(verdict: Verdict) -> str:
     level = verdict.certificate["level"]
     for claimed in verdict.guarantees:
         if claimed in LEVELS and claimed != level:
             return f"its certificate is about {level}, not {claimed}."
-    return next(list_order_problems(facts, verdict.certificate), "")
+    return ""
+
+
+@gc_paused()
+def _check_valid(facts: TxnHistory, verdict: Verdict) -> str:
+    return _check_claims(verdict) or next(list_order_problems(facts, verdict.certificate), "")
 
 
 def _check_anomaly(facts: TxnHistory, anomaly: Anomaly) -> str:

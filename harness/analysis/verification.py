@@ -52,6 +52,7 @@ def verify_verdicts(
         if verify == "none":
             problem, not_rechecked = skip_verification(verdict, checker, "--verify none was given")
         else:
+            budget.report(f"verifying the certificate of {verdict.checker}")
             seconds = _choose_timeout_s(history, checker, allowed_s - spent_s, limit_s - spent_s)
             problem, not_rechecked = recheck(history, verdict, checker, seconds)
         if problem:

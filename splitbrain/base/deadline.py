@@ -74,15 +74,23 @@ def check_deadline() -> None:
         raise DeadlineExceeded
 
 
+def require_time(seconds: float) -> None:
+    """Raise `DeadlineExceeded` now if less time than this is left."""
+    deadline_ns = _deadline_ns.get()
+    if deadline_ns is not None and now_ns() + seconds * 1e9 >= deadline_ns:
+        raise DeadlineExceeded
+
+
 def with_deadline_checks(items: Iterable[T]) -> Iterator[T]:
     """Iterate, and check the deadline periodically. Use it in tight loops, where a check per item is too slow.
 
     It reads ahead, so the loop must not change `items`.
     """
-    return chain.from_iterable(_read_batches(iter(items)))
+    return chain.from_iterable(read_batches(iter(items)))
 
 
-def _read_batches(items: Iterator[T]) -> Iterator[list[T]]:
+def read_batches(items: Iterator[T]) -> Iterator[list[T]]:
+    """Yield ITEMS_PER_CHECK items at a time, and check the deadline in between."""
     while batch := list(islice(items, ITEMS_PER_CHECK)):
         check_deadline()
         yield batch
