@@ -24,6 +24,7 @@ import msgspec
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.transactions import Transactions
 from splitbrain.checkers.transactions.column_reader import read_transactions
+from splitbrain.history.reader import read_history
 from splitbrain.randomness.streams import Random, Streams
 
 UNIQUE = 0
@@ -113,8 +114,7 @@ def measure(case: Case) -> str:
                 file.write(msgspec.json.encode(event) + b"\n")
 
         began_s = time.process_time()
-        history = read_transactions(path)
-        assert history is not None
+        history = read_history(path, column_reader=read_transactions)
         read_s = time.process_time() - began_s
         verdict = Transactions().check(history, PatientBudget(BUDGET_S, time.process_time_ns))
         check_s = time.process_time() - began_s - read_s

@@ -25,6 +25,7 @@ from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.core.recheck import verify
 from splitbrain.checkers.transactions import Transactions
 from splitbrain.checkers.transactions.column_reader import read_transactions
+from splitbrain.history.reader import read_history
 from splitbrain.randomness.streams import Streams
 
 LENGTHS = (10_000, 100_000, 500_000, 1_000_000, 2_000_000)
@@ -115,12 +116,11 @@ def write_history(path: Path, length: int) -> None:
 def measure(path: Path) -> str:
     """Check one file and return its row of the table."""
     began_s = time.process_time()
-    history = read_transactions(path)
-    assert history is not None
+    history = read_history(path, column_reader=read_transactions)
     read_s = time.process_time() - began_s
     verdict = Transactions().check(history, Budget(600))
     total_s = time.process_time() - began_s
-    length = len(history.table)
+    length = len(history.operations)
     peak_mb = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss // 1024
     recheck = ""
     if length <= RECHECK_LENGTH:

@@ -35,7 +35,7 @@ from splitbrain.base.memory import gc_paused
 from splitbrain.checkers.certificates.transactions import EVENTS_PER_S, verify_transactions
 from splitbrain.checkers.core.examples import group_by_name, with_anomalies
 from splitbrain.checkers.core.protocol import SEARCH_HARD_LIMIT, Budget, CheckerInfo
-from splitbrain.checkers.transactions.column_reader import TabulatedHistory
+from splitbrain.checkers.transactions.column_reader import find_table
 from splitbrain.checkers.transactions.committed import build_committed_graph
 from splitbrain.checkers.transactions.cycles import Cycle
 from splitbrain.checkers.transactions.dependency_graph import COMPONENTS_MAX, DependencyGraph
@@ -46,7 +46,7 @@ from splitbrain.checkers.transactions.overlaps import has_overlaps, split_sessio
 from splitbrain.checkers.transactions.phantoms import allow_phantoms
 from splitbrain.checkers.transactions.registers import RegisterCheck
 from splitbrain.checkers.transactions.strong import StrongCheck, StrongResult
-from splitbrain.checkers.transactions.table import Ints, TransactionTable, tabulate_history
+from splitbrain.checkers.transactions.table import Ints, TransactionTable
 from splitbrain.checkers.transactions.uncommitted import UncommittedOrder
 from splitbrain.checkers.transactions.weak import CYCLES_MAX, WeakCheck, WeakResult
 from splitbrain.checkers.transactions.window import TransactionWindow
@@ -141,7 +141,7 @@ class Transactions:
     def check(self, history: History, budget: Budget) -> Verdict:
         level = self.choose_level(history.header)
         with gc_paused():
-            table = history.table if isinstance(history, TabulatedHistory) else tabulate_history(history)
+            table = find_table(history)
             if has_overlaps(table):
                 return self._check_overlapping(history.header, table, level, budget)
             return self._check_table(history.header, table, level, budget)

@@ -1,7 +1,5 @@
 """Reads a large file of transactions straight into columns, without an object per operation.
 
-    read_transactions(Path("history.jsonl"))     a `TabulatedHistory`, or None: use `splitbrain.history.reader` instead
-
 It accepts only the common type of large file: JSON lines in order, in which every client operation is a `txn`, keys are
 strings or integers, and values are integers. The general reader handles all other files, and explains errors. Both
 produce the same table.
@@ -12,20 +10,17 @@ indeterminate transactions from their invocations. Events are decoded again on d
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import ExitStack
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import compress
 from operator import attrgetter
-from pathlib import Path
-from typing import Any, BinaryIO, Final, Literal
+from typing import Annotated, Any, Final, Literal
 
 import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from splitbrain.base.deadline import check_deadline
-from splitbrain.base.memory import gc_paused, retain_freed_memory
+from splitbrain.base.memory import gc_paused
 from splitbrain.checkers.transactions.table import (
     INLINE_LIMIT,
     NULL,
@@ -39,19 +34,21 @@ from splitbrain.checkers.transactions.table import (
     build_table,
     concat_ranges,
     find_offsets,
+    tabulate_history,
 )
 from splitbrain.history import Header, History
 from splitbrain.history.columnar import find_completions
-from splitbrain.history.events import Events
+from splitbrain.history.events import Events, decode_ops
 from splitbrain.history.fields import HarmlessFields
-from splitbrain.history.files import open_seekable
+from splitbrain.history.json_lines import JsonLines
 from splitbrain.history.normalize import TimeCheck, is_in_order
-from splitbrain.history.op import NEMESIS, Op, Version
-from splitbrain.history.operations import FAIL, INFO, NEVER, OK, Operations
-from splitbrain.history.reader import describe_truncation, drop_truncated_line, override_header, read_header
+from splitbrain.history.op import NEMESIS, Op, Version, to_text
+from splitbrain.history.operations import FAIL, INFO, NEVER, OK, Interner, Operations
+from splitbrain.history.reader import describe_truncation, drop_truncated_line
 from splitbrain.history.validate import MODELS, MalformedError
 
-BLOCK_BYTES: Final = 1 << 22
+BLOCK_BYTES: Final = 1 << 17
+"""The objects of such a block fit into the CPU's cache, and one event is quickly decoded again."""
 # The types of event, besides the outcomes OK, FAIL and INFO.
 INVOKE: Final = 3
 FAULT: Final = 4
@@ -61,7 +58,7 @@ _MICRO_OP = tuple[Literal["r", "append", "w"], int | str, list[int] | int | None
 class _ClientEvent(msgspec.Struct, gc=False):
     """An event of a client. If a field has another type, such as a named session, the general reader takes over."""
 
-    process: int
+    process: Annotated[int, msgspec.Meta(ge=0)]
     f: Literal["txn"]
     type: Literal["invoke", "ok", "fail", "info"] = "invoke"
     time: int = -1
@@ -69,15 +66,18 @@ class _ClientEvent(msgspec.Struct, gc=False):
     value: msgspec.Raw = msgspec.Raw(b"null")
     session: None = None
     node: str | None = None
-    error: str | None = None
+    error: Any = None
     version: Version | None = None
     token: Version | None = None
     applied: Version | None = None
+    final: bool = msgspec.field(default=False, name="final?")
+    http_exchange: str | None = None
+    exchange_status: int | None = None
+    unmet: dict[str, Any] | None = None
 
 
 _EVENTS: Final = msgspec.json.Decoder(_ClientEvent)
 _MICRO_OPS: Final = msgspec.json.Decoder(list[list[_MICRO_OP]])
-_OP: Final = msgspec.json.Decoder(Op)
 _KINDS: Final[dict[str, int]] = {"invoke": INVOKE, "ok": OK, "fail": FAIL, "info": INFO, "fault": FAULT}
 # With `map`, these fetch a field of every event without a loop in the interpreter.
 _TYPE = attrgetter("type")
@@ -91,10 +91,13 @@ _DIGITS_TO_ONE: Final = bytes.maketrans(b"0123456789", b"1111111111")
 class _NemesisEvent(msgspec.Struct):
     """A placeholder for an event of the nemesis."""
 
+    op: Op
     time: int
     index: int
     process: int = -1
     type: str = "fault"
+    node: None = None
+    error: None = None
 
 
 @dataclass(frozen=True)
@@ -102,6 +105,11 @@ class TabulatedHistory(History):
     """A history whose micro-ops are already in a table, and whose events are decoded on demand."""
 
     table: TransactionTable = field(kw_only=True, repr=False)
+
+
+def find_table(history: History) -> TransactionTable:
+    """Return the table that a history was read into, or build it."""
+    return history.table if isinstance(history, TabulatedHistory) else tabulate_history(history)
 
 
 class _EventValues(Sequence[Any]):
@@ -121,42 +129,29 @@ class UnsupportedFormatError(Exception):
     """The file needs the general reader."""
 
 
-def read_transactions(path: Path, changes: Mapping[str, Any] | None = None) -> TabulatedHistory | None:
-    """Read a history, or return None if the file needs the general reader.
-
-    Args:
-        changes: Header fields to override.
-    """
+@gc_paused()
+def read_transactions(lines: JsonLines, header: Header) -> TabulatedHistory | None:
+    """Read a history, or return None if the file needs the general reader."""
+    header = msgspec.structs.replace(header, model=header.model or "transactions")
+    if MODELS.get(header.model) is not MODELS["transactions"]:
+        return None
     try:
-        top = read_header(path)
-        if top is None:
-            return None
-        file_header, events_start = top
-        header = override_header(path, file_header or Header(), changes or {})
-        header = msgspec.structs.replace(header, model=header.model or "transactions")
-        if MODELS.get(header.model) is not MODELS["transactions"]:
-            return None
-        retain_freed_memory()
-        with gc_paused(), ExitStack() as opened:
-            file = opened.enter_context(open_seekable(path))
-            history = _TransactionReader(path, file, events_start).read(header)
-            opened.pop_all()  # the history's events close the file
-            return history
-    except (UnsupportedFormatError, MalformedError, OSError, KeyError, ValueError, OverflowError, RecursionError):
+        return _TransactionReader(lines).read(header)
+    except (UnsupportedFormatError, MalformedError, KeyError, ValueError, OverflowError, RecursionError):
         return None
 
 
 class _TransactionReader:
-    """Reads the events of one file, from byte `start` on."""
+    """Reads the events of one file."""
 
-    def __init__(self, path: Path, file: BinaryIO, start: int) -> None:
-        self._path = path
-        self._file = file
-        self._start = start
+    def __init__(self, lines: JsonLines) -> None:
+        self._lines = lines
+        self._node_codes = Interner()
+        self._error_codes = Interner()
+        self._fault_events: list[Op] = []
         self._key_codes = Numbering()
         self._valid_shapes: set[bytes] = set()
         self._other_fields = HarmlessFields()
-        self._line_number = 1
         self._is_truncated = False
         # Where each block begins, in bytes and in events. The last entry is where the last block ends.
         self._block_offsets: list[int] = []
@@ -166,6 +161,8 @@ class _TransactionReader:
         self._processes: list[Ints] = []
         self._times: list[Ints] = []
         self._indices: list[Ints] = []
+        self._nodes: list[NDArray[np.int32]] = []
+        self._errors: list[NDArray[np.int32]] = []
         # For each block, the micro-ops of the transactions that were acknowledged in it.
         self._batches: list[MicroOpColumns] = []
 
@@ -186,12 +183,32 @@ class _TransactionReader:
         table = self._build_table(transactions, completion)
         _require_simple_values(table)
 
-        notes = self._other_fields.notes
-        history = TabulatedHistory(header, self._open_events(), self._describe_truncation(), notes=notes, table=table)
+        events = self._open_events()
+        operations = _build_operations(table, completion, times, events)
+        history = TabulatedHistory(
+            header,
+            events,
+            self._describe_truncation() or header.truncated,
+            lines=self._lines.edn_lines,
+            notes=self._other_fields.notes,
+            table=table,
+        )
         # Fill two cached properties, which would otherwise decode every event.
-        history.__dict__["operations"] = _build_operations(transactions, completion, times, history.events)
-        history.__dict__["fault_events"] = [history.events[index] for index in np.flatnonzero(kinds == FAULT).tolist()]
+        history.__dict__["operations"] = self._with_nodes_and_errors(operations)
+        history.__dict__["fault_events"] = self._fault_events
         return history
+
+    def _with_nodes_and_errors(self, operations: Operations) -> Operations:
+        last_event = np.maximum(operations.invoke, operations.completion)
+        nodes = _drain(self._nodes)[last_event]
+        nodes[nodes > 0] += len(operations.names) - 1  # their names follow those of the processes
+        return replace(
+            operations,
+            node=nodes,
+            names=[*operations.names, *self._node_codes.values[1:]],
+            error=_drain(self._errors)[last_event],
+            errors=self._error_codes.values,
+        )
 
     def _build_table(self, transactions: TransactionColumns, completion: Ints) -> TransactionTable:
         """Sort the micro-ops by invocation, and number the keys in order of appearance."""
@@ -215,33 +232,30 @@ class _TransactionReader:
     def _describe_truncation(self) -> str:
         if not self._is_truncated:
             return ""
-        return describe_truncation(self._path, self._line_number, self._block_first_events[-1])
+        first_line = 1 if self._lines.header is None else 2
+        last_line = first_line + sum(block.count(b"\n") for block in self._lines.read_blocks(BLOCK_BYTES))
+        return describe_truncation(self._lines.path, last_line, self._block_first_events[-1])
 
     def _open_events(self) -> Events:
         """Return all events as a lazy sequence."""
         offsets = self._block_offsets
         *first_events, event_count = self._block_first_events
-        return Events(self._path, self._file, offsets[:-1], offsets[1:], first_events, event_count)
+        return Events(self._lines.path, self._lines.file.fileno(), offsets[:-1], offsets[1:], first_events, event_count)
 
     def _read_blocks(self) -> Iterator[bytes]:
         """Yield blocks of whole lines, without the header and without a truncated last line."""
-        offset = self._start
+        offset = self._lines.start
         self._block_offsets = [offset]
-        self._line_number = 2 if offset else 1  # a header takes the first line
-        self._file.seek(offset)
-        while block := self._file.read(BLOCK_BYTES):
-            check_deadline()
-            block += self._file.readline()
+        for block in self._lines.read_blocks(BLOCK_BYTES):
             if not block.endswith(b"\n"):
                 block, self._is_truncated = drop_truncated_line(block)
             offset += len(block)
-            self._line_number += block.count(b"\n")
-            if block.strip():
+            if block and not block.isspace():
                 self._block_offsets.append(offset)
                 yield block
 
     def _decode_block(self, block: bytes) -> None:
-        if _may_contain_float(block) or not self._other_fields.accept(block):
+        if not self._other_fields.accept(block):
             raise UnsupportedFormatError
         try:
             events: Sequence[Any] = _EVENTS.decode_lines(block)
@@ -253,7 +267,12 @@ class _TransactionReader:
         self._processes.append(np.fromiter(map(_PROCESS, events), np.int64, count))
         self._times.append(np.fromiter(map(_TIME, events), np.int64, count))
         self._indices.append(np.fromiter(map(_INDEX, events), np.int64, count))
-        self._block_first_events.append(self._block_first_events[-1] + count)
+        self._nodes.append(_encode_texts([event.node for event in events], self._node_codes))
+        self._errors.append(_encode_texts([event.error for event in events], self._error_codes))
+        first = self._block_first_events[-1]
+        for row in np.flatnonzero(kinds == FAULT).tolist():
+            self._fault_events.append(msgspec.structs.replace(events[row].op, index=first + row))
+        self._block_first_events.append(first + count)
 
         invocations = compress(events, (kinds == INVOKE).tolist())
         self._validate_invocations(map(_VALUE, invocations))
@@ -262,7 +281,7 @@ class _TransactionReader:
 
     def _validate_invocations(self, values: Iterable[msgspec.Raw]) -> None:
         """Check that invocations hold micro-ops. Most differ only in their digits, so each shape is decoded once."""
-        new_shapes = {bytes(value).translate(_DIGITS_TO_ONE) for value in values} - self._valid_shapes
+        new_shapes = set(b"\0".join(values).translate(_DIGITS_TO_ONE).split(b"\0")) - self._valid_shapes
         _MICRO_OPS.decode(b"[%b]" % b",".join(new_shapes))
         self._valid_shapes |= new_shapes
 
@@ -290,25 +309,22 @@ def _drain(blocks: list[NDArray[Any]]) -> NDArray[Any]:
     return joined
 
 
-def _may_contain_float(block: bytes) -> bool:
-    """Whether a number may be written with a point; then 1 and 1.0 would be mixed up."""
-    point = block.find(b".")
-    while point >= 0:
-        if block[point - 1 : point].isdigit() and block[point + 1 : point + 2].isdigit():
-            return True
-        point = block.find(b".", point + 1)
-    return False
+def _encode_texts(values: list[Any], codes: Interner) -> NDArray[np.int32]:
+    """Encode the nodes or errors of events."""
+    if values.count(None) == len(values):
+        return np.zeros(len(values), np.int32)
+    return np.fromiter(codes.codes(list(map(to_text, values))), np.int32, len(values))
 
 
 def _decode_event(line: bytes) -> _ClientEvent | _NemesisEvent:
     try:
         return _EVENTS.decode(line)
     except (msgspec.DecodeError, RecursionError):
-        op = _OP.decode(line)
+        [op] = decode_ops(line)
         if op.process != NEMESIS:
             raise
         time = -1 if op.time is None else op.time
-        return _NemesisEvent(time=time, index=op.index)
+        return _NemesisEvent(op=op, time=time, index=op.index)
 
 
 def _pair_events(kinds: NDArray[np.uint8], processes: Ints) -> tuple[TransactionColumns, Ints]:
@@ -375,7 +391,7 @@ def _require_simple_values(table: TransactionTable) -> None:
 
 
 def _build_operations(
-    transactions: TransactionColumns, completion: Ints, times: Ints, events: Sequence[Op]
+    transactions: TransactionTable, completion: Ints, times: Ints, events: Sequence[Op]
 ) -> Operations:
     """Build the columns of `History.operations`. Arguments and results are codes into `_EventValues`."""
     count = len(transactions.invoke)
@@ -405,4 +421,5 @@ def _build_operations(
         values=_EventValues(events),
         names=[None, *transactions.names],
         events=events,
+        is_read=np.bincount(transactions.micro_op_txn[transactions.micro_op_f != READ], minlength=count) == 0,
     )

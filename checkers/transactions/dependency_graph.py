@@ -26,6 +26,7 @@ from splitbrain.checkers.transactions.table import Ints, Mask, TransactionTable
 from splitbrain.history.operations import NEVER
 from splitbrain.verdicts.hierarchy import REAL_TIME, SESSION, Level
 
+SETTLING_ROUNDS: Final = 8
 COMPONENTS_MAX: Final = 100
 """Cycles are reported for at most this many strongly connected components."""
 
@@ -67,12 +68,14 @@ class DependencyGraph:
             return rows[self.happened[rows]], []
 
         # Probably there is a cycle. To find it, real time must be encoded as edges.
-        if order == REAL_TIME:
+        if latest is not None:
+            # A few rounds settle nearly all times, so the search sees little more than the surroundings of a cycle.
+            times, _ = find_earliest_times(source, target, earliest, rounds=SETTLING_ROUNDS)
             earlier, later, barrier_events = list_real_time_edges(table.invoke[self.rows], table.response[self.rows])
             node_of = np.concatenate([self.rows, self.node_count + np.arange(len(barrier_events))])
             source = np.concatenate([source, node_of[earlier]])
             target = np.concatenate([target, node_of[later]])
-            times = np.concatenate([earliest, barrier_events * TICKS_PER_EVENT - 1])
+            times = np.concatenate([np.minimum(times, latest), barrier_events * TICKS_PER_EVENT - 1])
         nodes, components = sort_components(source, target, times)
         if components:
             return None, components

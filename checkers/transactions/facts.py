@@ -44,7 +44,7 @@ from splitbrain.verdicts.hierarchy import ATOMIC, COMMITTED, PARALLEL, UNCOMMITT
 
 FINDINGS_MAX: Final = 100
 """At most this many findings of each rule are kept in detail."""
-ELEMENTS_PER_BATCH: Final = 1 << 22
+ELEMENTS_PER_BATCH: Final = 1 << 16
 """How many list elements are compared at a time. It bounds the memory."""
 UNSEEN: Final = 1 << 60
 """The position of a version that was never read: after all others."""

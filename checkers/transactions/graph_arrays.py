@@ -40,7 +40,9 @@ class RealTimeEdges(NamedTuple):
     barrier_events: Ints
 
 
-def find_earliest_times(source: Ints, target: Ints, start: Ints, latest: Ints | None = None) -> tuple[Ints, bool]:
+def find_earliest_times(
+    source: Ints, target: Ints, start: Ints, latest: Ints | None = None, rounds: int = ROUNDS_MAX
+) -> tuple[Ints, bool]:
     """Find the earliest time of each node that is later than the times of all its predecessors.
 
     Args:
@@ -49,12 +51,12 @@ def find_earliest_times(source: Ints, target: Ints, start: Ints, latest: Ints | 
         latest: int64 (nodes,), optional upper bounds in ticks.
 
     Returns:
-        The times, and whether they converged below `latest` within ROUNDS_MAX rounds.
+        The times, and whether they converged below `latest` within `rounds`.
     """
     times = start.copy()
     backward = np.flatnonzero(times[source] >= times[target])
     # Invariant: no time is later than it has to be, and `backward` has all edges whose target is not after its source.
-    for _ in range(ROUNDS_MAX):
+    for _ in range(rounds):
         if not len(backward):
             break
         raised = target[backward]

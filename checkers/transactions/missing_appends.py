@@ -9,24 +9,25 @@ served by a node that lagged behind: then the value was missed, and may or may n
 
 This holds for strict serializability only: weaker levels may serve an old list.
 
-Limitations: at most ROWS_MAX transactions with ELEMENTS_MAX elements in their reads.
+Such a value is also missing from the last read of its list. So the other reads of most lists are never looked at.
 """
 
 from __future__ import annotations
 
 from bisect import bisect_right
-from dataclasses import dataclass, field
-from typing import Any, Final, NamedTuple
+from collections.abc import Iterator
+from typing import Final
+
+import numpy as np
 
 from splitbrain.base.deadline import check_deadline
-from splitbrain.checkers.core.calls import Call
-from splitbrain.checkers.core.symptoms import ROWS_MAX, read_call
-from splitbrain.history import History, Operations
-from splitbrain.history.operations import Interner
+from splitbrain.checkers.transactions.column_reader import find_table
+from splitbrain.checkers.transactions.table import APPEND, NO_LIST, NULL, READ, WRITE, Ints, TransactionTable
+from splitbrain.history import History
+from splitbrain.history.operations import OK
 from splitbrain.verdicts.hierarchy import STRICT
 from splitbrain.verdicts.verdict import AnomalyKind, Symptom, SymptomCase, Verdict
 
-ELEMENTS_MAX: Final = 5_000_000
 READS_MIN: Final = 3
 
 LOST_APPEND: Final = AnomalyKind(
@@ -50,48 +51,25 @@ MISSED_APPEND: Final = AnomalyKind(
 )
 
 
-class _ListAppend(NamedTuple):
-    """An acknowledged append. `token` is the hashable form of its value."""
-
-    token: Any
-    value: Any
-    call: Call
-
-
-@dataclass
-class _ListHistory:
-    """The acknowledged reads and appends of one list.
-
-    Attributes:
-        reads: The transactions that read it, in the order of their invocations.
-        last_seen: For the token of each element, the invocation index of the last read that showed it.
-    """
-
-    key: Any
-    reads: list[Call] = field(default_factory=list)
-    appends: list[_ListAppend] = field(default_factory=list)
-    last_seen: dict[Any, int] = field(default_factory=dict)
-
-
 def find_missing_appends(history: History, _verdict: Verdict) -> list[Symptom]:
-    """Find the appends that all later reads lack. There are none if the history has no lists, or is too long."""
-    operations = history.operations
-    if history.header.level not in ("", STRICT.name) or "txn" not in operations.fs or len(operations) > ROWS_MAX:
+    """Find the appends that all later reads lack. There are none unless the history has only lists."""
+    if history.header.level not in ("", STRICT.name) or "txn" not in history.operations.fs:
         return []
-    lists = _collect_lists(operations)
-    if lists is None:
+    table = find_table(history)
+    is_acknowledged = table.status[table.micro_op_txn] == OK
+    if table.scans or (is_acknowledged & (table.micro_op_f == WRITE)).any():
         return []
-    lost = []
-    missed = []
-    for list_history in lists:
-        for append in list_history.appends:
-            reads = _find_reads_without(list_history, append)
-            if len(reads) >= READS_MIN:
-                lost.append(_make_case(list_history.key, append, reads))
-            elif reads:
-                missed.append(_make_case(list_history.key, append, reads))
+    appends = np.flatnonzero(is_acknowledged & (table.micro_op_f == APPEND))
+    reads = np.flatnonzero((table.micro_op_f == READ) & (table.micro_op_len != NO_LIST))
+    lost: list[SymptomCase] = []
+    missed: list[SymptomCase] = []
+    for appends_of_key, reads_of_key in zip(_split_by_key(table, appends), _split_by_key(table, reads), strict=True):
+        check_deadline()
+        if len(reads_of_key) and (suspects := _select_missing(table, appends_of_key, reads_of_key[-1])):
+            for case, read_count in _list_cases(table, suspects, reads_of_key):
+                (lost if read_count >= READS_MIN else missed).append(case)
 
-    total = sum(len(list_history.appends) for list_history in lists)
+    total = len(appends)
     symptoms = []
     if lost:
         symptoms.append(_make_symptom(LOST_APPEND, lost, total, state="gone"))
@@ -102,44 +80,42 @@ def find_missing_appends(history: History, _verdict: Verdict) -> list[Symptom]:
     return symptoms
 
 
-def _collect_lists(operations: Operations) -> list[_ListHistory] | None:
-    """Sort the micro-ops of all transactions by list; None if one is not on a list, or the reads are too long."""
-    lists: dict[Any, _ListHistory] = {}
-    element_count = 0
-    for row in range(len(operations)):
+def _split_by_key(table: TransactionTable, micro_ops: Ints) -> list[Ints]:
+    keys = table.micro_op_key[micro_ops]
+    ends = np.cumsum(np.bincount(keys, minlength=len(table.keys)))
+    return np.split(micro_ops[np.argsort(keys, kind="stable")], ends[:-1])
+
+
+def _select_missing(table: TransactionTable, appends: Ints, read: int) -> list[int]:
+    """Select the appends that were acknowledged before a read began, and that it lacks."""
+    earlier = appends[table.response[table.micro_op_txn[appends]] < table.invoke[table.micro_op_txn[read]]]
+    seen = set(table.codes_at(read))
+    values = table.micro_op_value[earlier].tolist()
+    if NULL in values:  # as an element, null has another code
+        values = [table.encode(table.decode(value), in_list=True) for value in values]
+    return [append for append, value in zip(earlier.tolist(), values, strict=True) if value not in seen]
+
+
+def _list_cases(table: TransactionTable, appends: list[int], reads: Ints) -> Iterator[tuple[SymptomCase, int]]:
+    """Yield a case for each append that the last reads of its list lack, with the number of those reads."""
+    invokes = table.invoke[table.micro_op_txn[reads]].tolist()
+    processes = table.process[table.micro_op_txn[reads]]
+    last_seen: dict[int, int] = {}  # by the code of each element, the invocation of the last read that showed it
+    for read, invoke in zip(reads.tolist(), invokes, strict=True):
         check_deadline()
-        call = read_call(operations, row)
-        if call.f != "txn" or not call.ok or not isinstance(call.result, list):
-            continue
-        for micro_op in call.result:
-            if not isinstance(micro_op, list) or len(micro_op) != 3 or micro_op[0] not in ("r", "append"):
-                return None
-            f, key, value = micro_op
-            list_history = lists.setdefault(Interner.token(key), _ListHistory(key))
-            if f == "append":
-                list_history.appends.append(_ListAppend(Interner.token(value), value, call))
-            elif isinstance(value, list | None):
-                elements = frozenset(map(Interner.token, value or ()))
-                element_count += len(elements)
-                list_history.reads.append(call)
-                list_history.last_seen |= dict.fromkeys(elements, call.invoke)
-        if element_count > ELEMENTS_MAX:
-            return None
-    return list(lists.values())
-
-
-def _find_reads_without(list_history: _ListHistory, append: _ListAppend) -> list[Call]:
-    """Return the reads that began after an append was acknowledged, and after the last read that showed its value."""
-    first = bisect_right(list_history.reads, append.call.response, key=lambda read: read.invoke)
-    last_seen = list_history.last_seen.get(append.token, -1)
-    return [read for read in list_history.reads[first:] if read.invoke > last_seen]
-
-
-def _make_case(key: Any, append: _ListAppend, reads: list[Call]) -> SymptomCase:
-    """Pair an append with the first read that lacks it. A read of the same client is preferred."""
-    writer = append.call
-    reader = next((read for read in reads if read.process == writer.process), reads[0])
-    return SymptomCase(decisive_op=reader.invoke, earlier=writer.invoke, key=key, value=append.value)
+        last_seen |= dict.fromkeys(table.codes_at(read), invoke)
+    for append in appends:
+        check_deadline()
+        writer = table.micro_op_txn[append]
+        value = table.decode(table.micro_op_value[append])
+        seen = last_seen.get(table.encode(value, in_list=True), -1)
+        first = bisect_right(invokes, max(int(table.response[writer]), seen))
+        if first < len(invokes):
+            # The writer's own first read, if it has one.
+            reader = first + int(np.argmax(processes[first:] == table.process[writer]))
+            key = table.keys[table.micro_op_key[append]]
+            case = SymptomCase(decisive_op=invokes[reader], earlier=int(table.invoke[writer]), key=key, value=value)
+            yield case, len(invokes) - first
 
 
 def _make_symptom(kind: AnomalyKind, cases: list[SymptomCase], total: int, state: str, yields_to: str = "") -> Symptom:

@@ -184,9 +184,14 @@ class TransactionTable:
 
     def list_at(self, micro_op: int) -> list[Any]:
         """Return the list that a micro-op read."""
+        return [self.decode(code) for code in self.codes_at(micro_op)]
+
+    def codes_at(self, micro_op: int) -> list[int]:
+        """Return the codes of the elements that a micro-op read."""
         start = int(self.micro_op_from[micro_op])
         length = max(0, int(self.micro_op_len[micro_op]))
-        return [self.decode(code) for code in self.elements[start : start + length].tolist()]
+        codes: list[int] = self.elements[start : start + length].tolist()
+        return codes
 
     def list_elements(self, reads: Ints) -> tuple[Ints, Ints]:
         """Concatenate the lists that some micro-ops read. Return the micro-op that read each element, and its code."""

@@ -54,7 +54,7 @@ def apply_directory(history: History, directory: Directory, path: Path, *, has_i
     histories = []
     for level in levels:
         header_with_level = msgspec.structs.replace(header, level=level)
-        histories.append(dataclasses.replace(history, header=header_with_level))
+        histories.append(history.with_header(header_with_level))
     return histories
 
 
@@ -139,7 +139,7 @@ def explain_empty_start(history: History, violation: Result, path: Path, check: 
         start, option = "with values of their own", "unknown"
     assumption = "Keys are assumed to start empty, which the history does not say."
     try:
-        other = check(dataclasses.replace(history, header=header))
+        other = check(history.with_header(header))
     except UsageError:  # the checkers need a known start
         return msgspec.structs.replace(violation, reason=f"{assumption} If they do not, record the earlier writes.")
     if other.outcome != "violation":

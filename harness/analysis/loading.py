@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Final, ParamSpec, TypeVar
 
@@ -16,15 +17,15 @@ from splitbrain.harness.analysis.options import CheckOptions
 from splitbrain.history import Header, History
 from splitbrain.history.drains import expand_drains
 from splitbrain.history.fields import parse_names
-from splitbrain.history.files import open_history, size_of
 from splitbrain.history.infer_model import DRAIN
-from splitbrain.history.reader import LONG, read_history
+from splitbrain.history.json_lines import JsonLines
+from splitbrain.history.reader import read_history
 
 P = ParamSpec("P")
 T = TypeVar("T")
 
-LINE_BYTES_MAX: Final = 4 << 20
-"""How much of a line is read to see what kind of history a file holds."""
+START_BYTES: Final = 1 << 16
+"""How much of a file is read to see what kind of history it holds."""
 
 
 def read_within(budget: Budget, path: Path, read: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
@@ -48,37 +49,26 @@ def load_history(path: Path, options: CheckOptions, preferred: Sequence[str] = (
     Args:
         preferred: The models to choose from if the history's operations fit several.
     """
-    history = _load_long_transactions(path, options)
-    if history is None:
-        history = read_history(
-            path, options.header_fields(), preferred, parse_names(options.names), options.history_bytes_max
-        )
+    names = parse_names(options.names)
+    column_reader = partial(_read_transactions, options=options, is_directory=path.is_dir())
+    history = read_history(path, options.header_fields(), preferred, names, options.history_bytes_max, column_reader)
     history = with_usual_level_name(history.with_relative_times())
     if DRAIN in history.operations.fs and _wants_dequeues(history.header, options):
         return History(history.header, expand_drains(history.events), history.truncated, notes=history.notes)
     return history
 
 
-def _load_long_transactions(path: Path, options: CheckOptions) -> History | None:
-    """Read a long file of transactions into columns. Returns None for other files, or if other checkers are chosen."""
-    if options.names or not path.is_file() or size_of(path) < LONG or not _begins_with_transactions(path):
+def _read_transactions(lines: JsonLines, header: Header, options: CheckOptions, is_directory: bool) -> History | None:
+    """Read transactions into columns. Returns None for other operations, or if other checkers are chosen."""
+    is_run = is_directory and not lines.edn_lines  # its reports need versions, which these columns lack
+    if is_run or b'"txn"' not in next(lines.read_blocks(START_BYTES), b""):
         return None
     named_checkers = suites.create_checkers(options.checkers or ())
     if not all(checker.info.accepts_columns for checker in named_checkers):
         return None
     from splitbrain.checkers.transactions.column_reader import read_transactions
 
-    return read_transactions(path, options.header_fields())
-
-
-def _begins_with_transactions(path: Path) -> bool:
-    """Whether one of the first two lines of a file looks like a transaction."""
-    try:
-        with open_history(path) as file:
-            lines = [file.readline(LINE_BYTES_MAX) for _ in range(2)]
-    except OSError:  # `read_history` reports it
-        return False
-    return any(line.startswith(b"{") and b'"txn"' in line for line in lines)
+    return read_transactions(lines, header)
 
 
 def _wants_dequeues(header: Header, options: CheckOptions) -> bool:

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import dataclasses
-
 import msgspec
 
 from splitbrain.base.errors import UsageError
@@ -63,4 +61,4 @@ def with_usual_level_name(history: History) -> History:
     if level is None or not models.is_model(name) or not models.model(name).levels:
         return history
     header = msgspec.structs.replace(history.header, level=level.name)
-    return dataclasses.replace(history, header=header)
+    return history.with_header(header)

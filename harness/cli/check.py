@@ -14,12 +14,12 @@ from splitbrain.archive.store import LATEST, open_run, resolve_latest
 from splitbrain.base import shutdown, system_files
 from splitbrain.base.errors import BudgetError, HistoryError, SplitbrainError
 from splitbrain.base.output import escape_line
+from splitbrain.base.progress import reporting_to
 from splitbrain.harness.analysis import suites
 from splitbrain.harness.analysis.options import CheckOptions, parse_session_definition
 from splitbrain.harness.analysis.results import build_unchecked_result
 from splitbrain.harness.analysis.whole_history import check_file
 from splitbrain.harness.campaigns.options import parse_executor
-from splitbrain.harness.cli import convert
 from splitbrain.harness.cli.check_result import (
     CheckResult,
     validate_report_path,
@@ -209,7 +209,7 @@ def _check_path(path: Path, args: argparse.Namespace, pool: Pool | None) -> Chec
     if args.html is not None:
         validate_report_path(args.html, path)
     try:
-        with show_progress("reading the history") as step:
+        with show_progress("reading the history") as step, reporting_to(step):
             options = CheckOptions.of(args, path, pool)
             checked = _check(options, step)
             if checked.warning:
@@ -339,6 +339,8 @@ def _convert(parser: Parser, args: argparse.Namespace) -> int:
         if name not in ("paths", "convert_to", "names", "json") and value != parser.get_default(name):
             flag = "--check-timeout" if name == "budget" else format_flag(name)
             parser.error(f"--convert-to does not check the history: remove {flag}")
+    from splitbrain.harness.cli import convert
+
     events = convert.convert(_find_path(args.paths[0]), args.convert_to, args.names)
     if args.json:
         arguments.print_json({"file": str(args.convert_to), "events": events})

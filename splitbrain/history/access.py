@@ -13,6 +13,8 @@ from splitbrain.history.operations import OK, Operations
 
 def find_reads(operations: Operations) -> NDArray[np.bool_]:
     """Mark the reads, dequeues and read-only transactions. Everything else counts as a write."""
+    if operations.is_read is not None:
+        return operations.is_read
     reads = find_functions(operations, READ_ONLY | READS)
     transactions = find_functions(operations, ["txn"])
     reads[transactions] = [

@@ -28,6 +28,7 @@ from splitbrain.history.fields import HarmlessFields
 from splitbrain.history.files import LINE_BYTES_MAX, open_history
 from splitbrain.history.header import Header
 from splitbrain.history.infer_model import guess_model
+from splitbrain.history.json_lines import read_header
 from splitbrain.history.key_value import needs_translation
 from splitbrain.history.normalize import TimeCheck, is_in_order
 from splitbrain.history.op import NEMESIS, Op
@@ -36,7 +37,6 @@ from splitbrain.history.reader import (
     drop_truncated_line,
     find_event_line,
     override_header,
-    read_header,
     reject_line,
 )
 from splitbrain.history.repeated_names import find_other_names

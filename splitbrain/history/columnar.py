@@ -23,25 +23,22 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable, Sequence
-from contextlib import ExitStack
 from dataclasses import dataclass
 from itertools import chain, compress, count, repeat
 from operator import attrgetter
-from pathlib import Path
 from typing import Any, Final, NamedTuple, cast
 
 import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from splitbrain.base.deadline import check_deadline
-from splitbrain.base.memory import gc_paused, retain_freed_memory
+from splitbrain.base.memory import gc_paused
 from splitbrain.history.events import Events
 from splitbrain.history.fields import HarmlessFields
-from splitbrain.history.files import open_seekable
 from splitbrain.history.header import Header
 from splitbrain.history.history import History
 from splitbrain.history.infer_model import EVENTUAL_MODELS, guess_model
+from splitbrain.history.json_lines import JsonLines
 from splitbrain.history.key_value import needs_translation
 from splitbrain.history.normalize import TimeCheck, is_in_order
 from splitbrain.history.op import NEMESIS, Op, OpType
@@ -578,58 +575,44 @@ def _split_value(value: Any, intern: Callable[[Any], int]) -> tuple[int, int, in
 # ── from blocks to a history ─────────────────────────────────────────────────────────────────────────────────────────
 
 
-def read_columns(path: Path, start: int, header: Header) -> History | None:
+@gc_paused()
+def read_columns(lines: JsonLines, header: Header) -> History | None:
     """Read a history into columns, or return None if it needs the plain reader.
 
-    Args:
-        path: A file with one JSON event per line.
-        start: The byte offset of the first event.
-        header: The file's header. If it names no model, the result has the guessed one.
+    If the header names no model, the result has the guessed one.
     """
-    retain_freed_memory()
-    with gc_paused():
-        parser = _BlockParser()
-        parsed = _read_blocks(path, start, parser)
-        if parsed is None:
-            return None
-        columns, events = parsed
-        return _build_history(columns, events, parser, header)
+    parser = _BlockParser()
+    parsed = _read_blocks(lines, parser)
+    if parsed is None:
+        return None
+    columns, events = parsed
+    return _build_history(columns, events, parser, header, lines.edn_lines)
 
 
-def _read_blocks(path: Path, offset: int, parser: _BlockParser) -> tuple[_BlockColumns, Events] | None:
-    """Parse a file from the byte `offset` on. Returns None if it has no event, a malformed one, or is truncated."""
+def _read_blocks(lines: JsonLines, parser: _BlockParser) -> tuple[_BlockColumns, Events] | None:
+    """Parse a file. Returns None if it has no event, a malformed one, or is truncated."""
     blocks: list[_BlockColumns] = []
-    starts: list[int] = []
-    ends: list[int] = []
+    offsets = [lines.start]
     first_indexes: list[int] = []
     event_count = 0
-    with ExitStack() as opened:
-        file = opened.enter_context(open_seekable(path))
-        file.seek(offset)
-        while text := file.read(BLOCK):
-            check_deadline()
-            if not text.endswith(b"\n"):
-                text += file.readline()
-                if not text.endswith(b"\n"):
-                    return None
-            block = parser.parse(text, event_count)
-            if block is None:
-                return None
-            blocks.append(block)
-            starts.append(offset)
-            ends.append(offset + len(text))
-            first_indexes.append(event_count)
-            offset += len(text)
-            event_count += block.rows
-        events = Events(path, file, starts, ends, first_indexes, event_count)
-        opened.pop_all()  # `events` closes the file
+    for text in lines.read_blocks(BLOCK):
+        block = parser.parse(text, event_count) if text.endswith(b"\n") else None
+        if block is None:
+            return None
+        blocks.append(block)
+        offsets.append(offsets[-1] + len(text))
+        first_indexes.append(event_count)
+        event_count += block.rows
+    events = Events(lines.path, lines.file.fileno(), offsets[:-1], offsets[1:], first_indexes, event_count)
     lacks_function = "" in parser.fs.values
     if not blocks or lacks_function:
         return None
     return _BlockColumns.concatenate(blocks), events
 
 
-def _build_history(columns: _BlockColumns, events: Events, parser: _BlockParser, header: Header) -> History | None:
+def _build_history(
+    columns: _BlockColumns, events: Events, parser: _BlockParser, header: Header, lines: Sequence[int]
+) -> History | None:
     is_fault = columns["process"] == parser.number_process(NEMESIS)
     examples = _list_examples(columns, is_fault, parser)
 
@@ -655,7 +638,7 @@ def _build_history(columns: _BlockColumns, events: Events, parser: _BlockParser,
         return None
 
     # Fill in the cached properties, which would otherwise decode every event.
-    history = History(header, events, header.truncated, notes=parser.other_fields.notes)
+    history = History(header, events, header.truncated, lines=lines, notes=parser.other_fields.notes)
     history.__dict__["operations"] = operations
     history.__dict__["fault_events"] = [events[row] for row in np.flatnonzero(is_fault).tolist()]
     return history

@@ -5,28 +5,44 @@ from __future__ import annotations
 import os
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import chain
 from pathlib import Path
-from typing import Any, BinaryIO, Final, overload
+from typing import Any, Final, overload
 from weakref import finalize
 
 import msgspec
+from msgspec.structs import astuple, replace
 
 from splitbrain.base.deadline import check_deadline
 from splitbrain.base.errors import HistoryError
 from splitbrain.base.memory import gc_paused
-from splitbrain.history.op import Op
+from splitbrain.history.op import Op, to_text
+
+
+class _ForeignOp(Op, frozen=True, gc=False):
+    """An event whose error may be any value, as in Jepsen's histories."""
+
+    error: Any = None
+
 
 _OPS: Final = msgspec.json.Decoder(Op)
-_CACHED_BLOCKS_MAX: Final = 4
+_FOREIGN_OPS: Final = msgspec.json.Decoder(_ForeignOp)
+_CACHED_BYTES_MAX: Final = 8 << 20
+
+
+def decode_ops(lines: bytes) -> list[Op]:
+    """Decode JSON lines. Raises `msgspec.DecodeError` if one is not an event."""
+    try:
+        return _OPS.decode_lines(lines)
+    except msgspec.ValidationError:
+        ops = [Op(*astuple(op)) for op in _FOREIGN_OPS.decode_lines(lines)]
+        return [op if op.error is None else replace(op, error=to_text(op.error)) for op in ops]
 
 
 @gc_paused()
 def shift_times(events: Iterable[Op], origin_ns: int) -> list[Op]:
     """Return the events with times that count from `origin_ns`. A negative time stands for none, and is kept."""
-    return [
-        op if op.time is None or op.time < 0 else msgspec.structs.replace(op, time=max(0, op.time - origin_ns))
-        for op in events
-    ]
+    return [op if op.time is None or op.time < 0 else replace(op, time=max(0, op.time - origin_ns)) for op in events]
 
 
 class Events(Sequence[Op]):
@@ -37,13 +53,13 @@ class Events(Sequence[Op]):
     """
 
     def __init__(
-        self, path: Path, file: BinaryIO, starts: list[int], ends: list[int], firsts: list[int], count: int
+        self, path: Path, descriptor: int, starts: list[int], ends: list[int], firsts: list[int], count: int
     ) -> None:
-        """Take over an open file.
+        """Refer to an open file.
 
         Args:
             path: Its name, for messages.
-            file: From `open_seekable`; closed together with this object.
+            descriptor: Of the JSON lines. It is duplicated, so the caller may close it.
             starts, ends: The bytes where each block of lines begins and ends.
             firsts: The index of each block's first event.
             count: The total number of events.
@@ -53,16 +69,23 @@ class Events(Sequence[Op]):
         self._ends = ends
         self._firsts = firsts
         self._count = count
-        self._descriptor = file.fileno()
+        self._descriptor = os.dup(descriptor)
         self._stamp = self._read_stamp()
-        finalize(self, file.close)
+        finalize(self, os.close, self._descriptor)
         self._cache: dict[int, list[Op]] = {}
         self._origin_ns = 0
+        self._overrides: dict[int, list[Op]] = {}  # by block
+
+    def override(self, ops: Iterable[Op]) -> None:
+        """From now on, return these events in place of those with the same indexes."""
+        self._cache.clear()
+        for op in ops:
+            self._overrides.setdefault(bisect_right(self._firsts, op.index) - 1, []).append(op)
 
     def with_origin(self, origin_ns: int) -> Events:
         """Return the same events, with times that count from `origin_ns`."""
-        file = os.fdopen(os.dup(self._descriptor), "rb")
-        events = Events(self._path, file, self._starts, self._ends, self._firsts, self._count)
+        events = Events(self._path, self._descriptor, self._starts, self._ends, self._firsts, self._count)
+        events._overrides = self._overrides
         events._stamp = self._stamp
         events._origin_ns = self._origin_ns + origin_ns
         return events
@@ -85,15 +108,17 @@ class Events(Sequence[Op]):
             raise IndexError(f"there are {self._count} events, none with index {index}")
         block = bisect_right(self._firsts, number) - 1
         if block not in self._cache:
-            if len(self._cache) >= _CACHED_BLOCKS_MAX:
+            if (
+                len(self._cache) > 1
+                and sum(self._ends[each] - self._starts[each] for each in self._cache) >= _CACHED_BYTES_MAX
+            ):
                 oldest = next(iter(self._cache))
                 del self._cache[oldest]
             self._cache[block] = self._decode(block)
         return self._cache[block][number - self._firsts[block]]
 
     def __iter__(self) -> Iterator[Op]:
-        for block in range(len(self._starts)):
-            yield from self._decode(block)
+        return chain.from_iterable(map(self._decode, range(len(self._starts))))
 
     @gc_paused()
     def _decode(self, block: int) -> list[Op]:
@@ -102,11 +127,13 @@ class Events(Sequence[Op]):
             raise HistoryError(f"{self._path}: the file was changed while it was checked.")
         # Threads and forked processes share the file's position, so each read says where it begins.
         start = self._starts[block]
-        ops = _OPS.decode_lines(os.pread(self._descriptor, self._ends[block] - start, start))
+        ops = decode_ops(os.pread(self._descriptor, self._ends[block] - start, start))
         first = self._firsts[block]
         for index, op in enumerate(ops, first):
             if op.index != index:
-                ops[index - first] = msgspec.structs.replace(op, index=index)
+                ops[index - first] = replace(op, index=index)
+        for op in self._overrides.get(block, ()):
+            ops[op.index - first] = op
         return shift_times(ops, self._origin_ns) if self._origin_ns else ops
 
     def _read_stamp(self) -> tuple[int, int]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from copy import copy
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 
@@ -55,6 +56,12 @@ class History:
         last_response_ns = int(self.operations.response_ns.max(initial=0))
         fault_times = [op.time for op in self.fault_events if op.time is not None]
         return max(last_invoke_ns, last_response_ns, *fault_times)
+
+    def with_header(self, header: Header) -> History:
+        """Return the same events under another header. Unlike `replace`, this keeps the cached properties."""
+        history = copy(self)
+        history.__dict__["header"] = header
+        return history
 
     def with_relative_times(self) -> History:
         """Return the history with times that count from its first event, wherever its clock starts.

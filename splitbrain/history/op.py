@@ -67,6 +67,11 @@ def encode_canonical(value: Any) -> bytes:
         return _encode_sorted(msgspec.json.decode(msgspec.json.encode(value)))
 
 
+def to_text(value: Any) -> str | None:
+    """Convert the `error` or `node` of another tool, which may be any JSON value."""
+    return value if value is None or isinstance(value, str) else msgspec.json.encode(value).decode()
+
+
 class Op(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
     """One event of a history.
 

@@ -91,6 +91,7 @@ class Operations:
         events: All events of the history, for explanations.
         error: The error of the completion, as a code into `errors`; 0 for none. If the whole column is None, look in
             `events`.
+        is_read: The result of `access.find_reads`, if the reader knows it. That saves decoding every transaction.
     """
 
     invoke: NDArray[np.int64]
@@ -115,6 +116,7 @@ class Operations:
     events: Sequence[Op]
     error: NDArray[np.int32] | None = None
     errors: Sequence[Any] = ()
+    is_read: NDArray[np.bool_] | None = None
 
     def __len__(self) -> int:
         return len(self.invoke)

@@ -13,7 +13,8 @@ translates other tools' events, and `validate` validates them.
 One malformed line rejects the whole file, because skipping events could cause false violations. The
 exception is a truncated last line, which is how a killed run ends: it is dropped, and `History.truncated` says so.
 
-A long file with one operation per line that is certain to be well-formed is read into columns: see `columnar`.
+A long file with one operation per line that is certain to be well-formed is read into columns: see `json_lines`
+and `columnar`.
 
 Limitations: any other file is held in memory (about 200 bytes per event).
 """
@@ -22,6 +23,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import nullcontext
 from dataclasses import dataclass, field, replace
 from itertools import islice, takewhile
 from pathlib import Path
@@ -33,13 +35,24 @@ from splitbrain.base.deadline import with_deadline_checks
 from splitbrain.base.errors import HistoryError
 from splitbrain.base.memory import gc_paused
 from splitbrain.base.output import escape_unencodable
+from splitbrain.base.progress import with_progress
 from splitbrain.history import normalize
+from splitbrain.history.events import Events
 from splitbrain.history.fields import IGNORE, NO_NAMES, HarmlessFields, Names
-from splitbrain.history.files import NAMES, open_history, read_content, size_of
+from splitbrain.history.files import NAMES, read_content, size_of
 from splitbrain.history.header import EDN_HEADER, Header
 from splitbrain.history.history import History
 from splitbrain.history.infer_model import guess_model
+from splitbrain.history.json_lines import (
+    BOM,
+    EDN_WITH_STRING_KEYS,
+    JsonLines,
+    decode_header,
+    is_json_lines,
+    open_json_lines,
+)
 from splitbrain.history.op import Op
+from splitbrain.history.repeated_names import find_other_names
 from splitbrain.history.ties import order_by_time
 from splitbrain.history.validate import (
     UNREADABLE,
@@ -63,18 +76,10 @@ from splitbrain.verdicts.fault_facts import read_facts
 
 _JSON_ARRAY: Final = re.compile(rb'\[\s*(\{\s*["}]|\])')
 """Matches the start of an array of JSON objects, or an empty array."""
-_JSON_OBJECT: Final = re.compile(rb'\s*\{\s*(["}]|$)')
-_EDN_WITH_STRING_KEYS: Final = re.compile(
-    rb'[\[(]?\s*\{\s*"(?:[^"\\]|\\.)*"(?:\s*:(?!true|false|null)[a-zA-Z]|\s+[^\s:])'
-)
-"""Tells an EDN map with string keys from JSON: its first key is followed by a keyword, or by no colon at all."""
 _LOG_LINE: Final = re.compile(rb"\[(?:\d{4}-\d\d-|INFO\b|WARN\b)")
 """Tells a line of a log that begins with a bracket from an EDN vector."""
 _BINARY_TEST: Final = b"JEPSEN\0"
 """The first bytes of Jepsen's binary file, test.jepsen."""
-_BOM: Final = b"\xef\xbb\xbf"
-"""The byte order mark that some programs put before UTF-8."""
-_HEADER_BYTES_MAX: Final = 4 << 20
 _START_BYTES: Final = 4096
 """How much of a file is used to detect its format."""
 _OWN_FIELDS: Final = ("version", "token", "applied")
@@ -88,6 +93,10 @@ _NO_COMPLETIONS: Final = (
 )
 LONG: Final = 512 << 10
 """The file size in bytes from which reading into columns pays off."""
+_BLOCK_BYTES: Final = 1 << 18
+
+ColumnReader = Callable[[JsonLines, Header], History | None]
+"""Reads events into columns, or returns None if they need another reader."""
 
 
 @dataclass
@@ -126,6 +135,7 @@ def read_history(
     preferred: Sequence[str] = (),
     names: Names = NO_NAMES,
     bytes_max: int = 0,
+    column_reader: ColumnReader | None = None,
 ) -> History:
     """Read a history file or a run directory; see the module docstring for the formats.
 
@@ -135,6 +145,7 @@ def read_history(
         preferred: Models to choose from, if the operations leave the model open.
         names: The file's names for our fields and functions.
         bytes_max: As for `read_content`.
+        column_reader: Is tried first on a long file.
 
     Raises:
         HistoryError: The file is unreadable or malformed. The message names the file and the line.
@@ -142,21 +153,25 @@ def read_history(
     is_directory = find_run_directory(path) is not None
     path = find_history_file(path)
     changes = changes or {}
+    ignored_fields = _OWN_FIELDS if is_directory else ()
     try:
-        if size_of(path) >= LONG and names == NO_NAMES:
-            history = _read_long(path, changes)
-            if history is not None:
+        file = None
+        with open_json_lines(path) if size_of(path) >= LONG else nullcontext() as lines:
+            if (
+                lines
+                and names == NO_NAMES
+                and (history := _read_columns(lines, changes, ignored_fields, column_reader))
+            ):
                 return history
-        raw = read_content(path, bytes_max)
+            if lines and lines.edn_lines:
+                file = _read_translated_edn(lines, names, ignored_fields)
+        file = file or _parse(path, read_content(path, bytes_max).removeprefix(BOM), names, ignored_fields)
+        ignored = [name for name, role in names.fields.items() if role == IGNORE]
+        return _build_history(file, override_header(path, file.header, changes), preferred, ignored)
     except FileNotFoundError as error:
         raise HistoryError(f"{path}: no such file.") from error
     except OSError as error:
         raise HistoryError(f"{path}: the history cannot be read: {error.strerror}.") from error
-    ignored_fields = _OWN_FIELDS if is_directory else ()
-    try:
-        file = _parse(path, raw.removeprefix(_BOM), names, ignored_fields)
-        ignored = [name for name, role in names.fields.items() if role == IGNORE]
-        return _build_history(file, override_header(path, file.header, changes), preferred, ignored)
     except _LineError as error:
         if is_directory and path.is_symlink():  # an untrusted link may point to a secret, which must not be quoted
             raise HistoryError(
@@ -198,11 +213,11 @@ def _parse(path: Path, raw: bytes, names: Names, ignored_fields: Sequence[str]) 
         raise HistoryError(f"{path}: the file is empty; expected a history.")
     if start.startswith(_BINARY_TEST):
         raise HistoryError(f"{path}: Jepsen's binary format is not read; expected its history.edn or history.txt.")
-    if _EDN_WITH_STRING_KEYS.match(start):
+    if EDN_WITH_STRING_KEYS.match(start):
         return _read_edn(path, raw, names, ignored_fields)
     if _JSON_ARRAY.match(start):
         return _read_array(raw, names)
-    if _is_json_lines(start):
+    if is_json_lines(start):
         return _read_lines(path, raw, names)
     if start[:1] in b"[({#;" and not _LOG_LINE.match(start):
         return _read_edn(path, raw, names, ignored_fields)
@@ -213,49 +228,44 @@ def _parse(path: Path, raw: bytes, names: Names, ignored_fields: Sequence[str]) 
     return _read_text(path, raw)
 
 
-def _is_json_lines(start: bytes) -> bool:
-    """Whether a text that begins like this has one JSON object per line."""
-    return _JSON_OBJECT.match(start) is not None and not _EDN_WITH_STRING_KEYS.match(start.lstrip())
+# ── long files ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def read_header(path: Path) -> tuple[Header | None, int] | None:
-    """Read the first line of a JSON lines file.
+def _read_columns(
+    lines: JsonLines, changes: Mapping[str, Any], ignored_fields: Sequence[str], column_reader: ColumnReader | None
+) -> History | None:
+    """Read a history into columns, or return None if it needs the plain reader."""
+    if lines.edn_lines and ignored_fields:
+        quoted = [f'"{name}"'.encode() for name in ignored_fields]
+        if any(name in block for block in lines.read_blocks(_BLOCK_BYTES) for name in quoted):
+            return None
+    header = override_header(lines.path, lines.header or Header(), changes)
+    history = column_reader(lines, header) if column_reader else None
+    if history is None:
+        from splitbrain.history.columnar import read_columns
 
-    Returns:
-        The header, or None if the file has none, and the byte offset of the first event. None for other formats.
-
-    Raises:
-        MalformedError: The first line is malformed.
-    """
-    with open_history(path) as file:
-        first_line = file.readline(_HEADER_BYTES_MAX)
-    text = first_line.removeprefix(_BOM)
-    if not _is_json_lines(text):
-        return None
-    fields = decode_json(text)
-    if is_header(fields):
-        return parse_header(fields), len(first_line)
-    bom_length = len(first_line) - len(text)
-    return None, bom_length
-
-
-def _read_long(path: Path, changes: Mapping[str, Any]) -> History | None:
-    """Read a long JSON lines file into columns, or return None if it needs the plain reader."""
-    from splitbrain.history.columnar import read_columns
-
-    try:
-        header_and_offset = read_header(path)
-    except MalformedError:
-        return None
-    if header_and_offset is None:
-        return None
-    header, offset = header_and_offset
-    history = read_columns(path, offset, override_header(path, header or Header(), changes))
-    if history is None or history.header.splitbrain or not history.fault_events:
+        history = read_columns(lines, header)
+    if history is None or header.splitbrain or not history.fault_events:
         return history
-    from splitbrain.history.foreign import is_jepsens
+    from splitbrain.history.foreign import adapt_faults
 
-    return None if is_jepsens(history.fault_events) else history
+    written = [WrittenEvent(*msgspec.structs.astuple(op)) for op in history.fault_events]
+    written, header = adapt_faults(written, history.header)
+    history = history.with_header(header)
+    history.__dict__["fault_events"] = [make_op(event, event.index) for event in written]
+    assert isinstance(history.events, Events)
+    history.events.override(history.fault_events)
+    return history
+
+
+def _read_translated_edn(lines: JsonLines, names: Names, ignored_fields: Sequence[str]) -> _ParsedFile | None:
+    """Parse the translation of an EDN file. Returns None if a map has a key twice."""
+    operations = []
+    for block in lines.read_blocks(_BLOCK_BYTES):
+        if find_other_names(block) is None:
+            return None
+        operations += msgspec.json.Decoder().decode_lines(block)
+    return _read_edn_operations(operations, lines.edn_lines, lines.header, names, ignored_fields)
 
 
 # ── run directories ───────────────────────────────────────────────────────────────────────────────────────────────────
@@ -361,7 +371,7 @@ def _read_json_objects(texts: Sequence[tuple[int, bytes]], names: Names) -> _Par
     """Parse (line number, JSON text) pairs, up to the first malformed one."""
     objects = []
     broken = None
-    for line, text in with_deadline_checks(texts):
+    for line, text in with_progress("parsing JSON", texts):
         try:
             objects.append(decode_json(text))
         except MalformedError as error:
@@ -394,7 +404,7 @@ def _read_objects(objects: Sequence[Any], lines: Sequence[int], names: Names) ->
 
     events: list[WrittenEvent] = []
     broken = None
-    for position, fields in enumerate(with_deadline_checks(objects)):
+    for position, fields in enumerate(with_progress("converting events", objects)):
         try:
             events.append(parse_event(fields))
         except MalformedError as error:
@@ -462,8 +472,7 @@ def describe_truncation(path: Path, line: int, count: int) -> str:
 def _parse_header_line(line: int, text: bytes) -> Header | None:
     """Parse the first line of a file as its header. Returns None if the line is an event."""
     try:
-        fields = decode_json(text)
-        return parse_header(fields) if is_header(fields) else None
+        return decode_header(text)
     except MalformedError as error:
         raise _LineError(line, error) from error
 
@@ -495,14 +504,22 @@ def _read_edn(path: Path, raw: bytes, names: Names, ignored_fields: Sequence[str
             raise _LineError(line_at(edn.start(operations[0])), error) from error
         operations = operations[1:]
 
+    file = _read_edn_operations(
+        operations, _find_lines(text, map(edn.start, operations)), header, names, ignored_fields
+    )
+    if edn.truncated_at is None:
+        return file
+    return replace(file, truncated=describe_truncation(path, line_at(edn.truncated_at), len(file.events)))
+
+
+def _read_edn_operations(
+    operations: list[Any], lines: Sequence[int], header: Header | None, names: Names, ignored_fields: Sequence[str]
+) -> _ParsedFile:
     if header is None:
         present = [name for name in ignored_fields if any(isinstance(op, dict) and name in op for op in operations)]
         names = names._replace(fields=dict.fromkeys(present, IGNORE) | dict(names.fields))
-    file = _read_objects(operations, _find_lines(text, map(edn.start, operations)), names)
-    truncated = ""
-    if edn.truncated_at is not None:
-        truncated = describe_truncation(path, line_at(edn.truncated_at), len(file.events))
-    return replace(file, header=header or file.header, truncated=truncated)
+    file = _read_objects(operations, lines, names)
+    return replace(file, header=header or file.header)
 
 
 def _find_lines(text: str, offsets: Iterable[int]) -> list[int]:
@@ -626,7 +643,7 @@ def _validate(file: _ParsedFile, events: list[WrittenEvent], header: Header) -> 
     valueless_writes: dict[int | str, int] = {}  # by process, the position of a pending write without a value
     unknown_writes: list[int] = []
     invocations: dict[int | str, int] = {}  # by process, the position of the latest
-    for position, written in enumerate(with_deadline_checks(events)):
+    for position, written in enumerate(with_progress("validating events", events)):
         try:
             event = check.take(written)
         except MalformedError as error:

@@ -13,6 +13,7 @@ from functools import lru_cache
 from typing import Any, Final, Literal
 
 import msgspec
+import numpy as np
 
 from splitbrain.history.op import Op
 
@@ -55,14 +56,23 @@ def find_other_names(lines: bytes, known: frozenset[str] = _OP_FIELDS) -> set[st
             other_names = other_names.union(*objects) - known
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
         return None
-    counts = list(map(len, objects))
-    del objects  # they take more memory than the lines
-    return None if _has_repeated_name(lines, counts) else other_names
+    return None if _has_repeated_name(lines, objects) else other_names
 
 
-def _has_repeated_name(lines: bytes, counts: list[int]) -> bool:
+def _count_bytes(text: bytes, character: str) -> int:
+    """Like `bytes.count`, but several times faster."""
+    return int(np.count_nonzero(np.frombuffer(text, np.uint8) == ord(character)))
+
+
+def _has_repeated_name(lines: bytes, objects: list[dict[str, msgspec.Raw]]) -> bool:
     # Each name is followed by a colon, and `counts` has the number of distinct names in each line's object.
-    if sum(counts) == lines.count(b":"):
+    counts = list(map(len, objects))
+    colons = _count_bytes(lines, ":")
+    if sum(counts) == colons:
+        return False
+    # Strings may have colons too. Without nested objects and escaped colons, decoding loses one only at a duplicate.
+    is_flat = _count_bytes(lines, "{") == len(objects) and b"\\u003" not in lines
+    if is_flat and _count_bytes(msgspec.json.encode(objects), ":") == colons:
         return False
     texts = [text for text in lines.split(b"\n") if text.strip()]
     if len(texts) != len(counts):  # an object spans lines, or shares one

@@ -31,7 +31,7 @@ from splitbrain.base.errors import PlanError
 from splitbrain.base.output import escape_line
 from splitbrain.history import shapes
 from splitbrain.history.header import Header
-from splitbrain.history.op import NEMESIS, Op, OpType
+from splitbrain.history.op import NEMESIS, Op, OpType, to_text
 from splitbrain.history.outcomes import AmbiguousResultError, OutcomeReader, is_plain
 from splitbrain.history.repeated_names import find_other_names, find_repeated_name
 from splitbrain.history.scans import COMPARISONS, SCANS, list_queries
@@ -145,10 +145,12 @@ def parse_event(fields: Any) -> WrittenEvent:
         raise MalformedError(
             f"an event is an object with fields such as process, type and f, not {quote_value(fields)}"
         )
-    fields = dict(fields)
-    for name in ("error", "node"):  # other tools put any JSON value here
-        if not isinstance(fields.get(name), str | None):
-            fields[name] = msgspec.json.encode(fields[name]).decode()
+    try:
+        return msgspec.convert(fields, WrittenEvent)
+    except msgspec.ValidationError:
+        fields = dict(fields)
+    for name in ("error", "node"):
+        fields[name] = to_text(fields.get(name))
     for name in ("version", "token", "applied"):
         if type(fields.get(name)) is int:
             fields[name] = (0, fields[name])

@@ -1,6 +1,7 @@
 """Adapters for the histories of other tools. Each yields events of our own form, so that no checker knows a tool.
 
     edn                 the notation of Jepsen's history.edn
+    edn_lines           translates a long history.edn into JSON lines
     jepsen_text         history.txt and jepsen.log
     jepsen_directory    what else a run directory says: the level, the workload, the verdict
     jepsen_kafka        the Kafka workload of Jepsen and Maelstrom
@@ -20,25 +21,53 @@
 Code outside this package uses only the names below, and imports them when it meets such a file.
 """
 
-from splitbrain.history.foreign.adapters import adapt
+from typing import TYPE_CHECKING
+
+from splitbrain.base.lazy_imports import build_lazy_getattr
+from splitbrain.history.foreign.adapters import adapt, adapt_faults
 from splitbrain.history.foreign.client_notes import remove_notes
-from splitbrain.history.foreign.edn import EdnError, read_edn
-from splitbrain.history.foreign.initial_value import list_first_values
-from splitbrain.history.foreign.jepsen_directory import LOG, RESULTS, Directory, read_directory
-from splitbrain.history.foreign.jepsen_nemesis import is_jepsens
-from splitbrain.history.foreign.jepsen_text import TextError, is_log, is_table, read_text
-from splitbrain.history.foreign.porcupine import read_page
-from splitbrain.history.foreign.records import RecordError, translate
+
+if TYPE_CHECKING:
+    from splitbrain.history.foreign.edn import EdnError, read_edn
+    from splitbrain.history.foreign.edn_lines import IrregularEdnError, write_json_lines
+    from splitbrain.history.foreign.initial_value import list_first_values
+    from splitbrain.history.foreign.jepsen_directory import LOG, RESULTS, Directory, read_directory
+    from splitbrain.history.foreign.jepsen_text import TextError, is_log, is_table, read_text
+    from splitbrain.history.foreign.porcupine import read_page
+    from splitbrain.history.foreign.records import RecordError, translate
+else:
+    __getattr__ = build_lazy_getattr(
+        __name__,
+        {
+            "EdnError": "edn",
+            "read_edn": "edn",
+            "IrregularEdnError": "edn_lines",
+            "write_json_lines": "edn_lines",
+            "list_first_values": "initial_value",
+            "LOG": "jepsen_directory",
+            "RESULTS": "jepsen_directory",
+            "Directory": "jepsen_directory",
+            "read_directory": "jepsen_directory",
+            "TextError": "jepsen_text",
+            "is_log": "jepsen_text",
+            "is_table": "jepsen_text",
+            "read_text": "jepsen_text",
+            "read_page": "porcupine",
+            "RecordError": "records",
+            "translate": "records",
+        },
+    )
 
 __all__ = [
     "LOG",
     "RESULTS",
     "Directory",
     "EdnError",
+    "IrregularEdnError",
     "RecordError",
     "TextError",
     "adapt",
-    "is_jepsens",
+    "adapt_faults",
     "is_log",
     "is_table",
     "list_first_values",
@@ -48,4 +77,5 @@ __all__ = [
     "read_text",
     "remove_notes",
     "translate",
+    "write_json_lines",
 ]

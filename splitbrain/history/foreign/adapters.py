@@ -37,8 +37,7 @@ def adapt(events: list[WrittenEvent], header: Header, preferred: Sequence[str]) 
         ArrangementError: The events cannot be translated.
     """
     model = header.model
-    events = jepsen_nemesis.translate(events)
-    header = replace(header, fault_kinds=jepsen_nemesis.list_facts(events) | header.fault_kinds)
+    events, header = adapt_faults(events, header)
     functions = {event.f for event in events if event.process != NEMESIS}
     if functions == {maelstrom.ECHO} and not model:
         raise maelstrom.reject_echo(events)
@@ -67,3 +66,9 @@ def adapt(events: list[WrittenEvent], header: Header, preferred: Sequence[str]) 
     if model == "eventual-set":
         events = final_reads.unmark_repeated(events)
     return events, replace(header, model=model)
+
+
+def adapt_faults(events: list[WrittenEvent], header: Header) -> tuple[list[WrittenEvent], Header]:
+    """Translate only the events of the nemesis, and add the facts of their faults to the header."""
+    events = jepsen_nemesis.translate(events)
+    return events, replace(header, fault_kinds=jepsen_nemesis.list_facts(events) | header.fault_kinds)

@@ -21,15 +21,18 @@ Source: the EDN specification, https://github.com/edn-format/edn.
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
 from dataclasses import dataclass
 from decimal import Decimal
 from fractions import Fraction
+from itertools import chain
 from sys import intern
 from typing import Any, Final
 
 import msgspec
 
-from splitbrain.base.deadline import with_deadline_checks
+from splitbrain.base.deadline import read_batches
+from splitbrain.base.progress import report_progress
 from splitbrain.history.op import encode_canonical
 
 # The most frequent tokens come first. For speed, `numbers` and `open` each take what would be several tokens.
@@ -65,6 +68,7 @@ _ESCAPES: Final = {"n": "\n", "t": "\t", "r": "\r", "b": "\b", "f": "\f"}
 _NUMBER: Final = re.compile(
     r"[+-]?(?:0[xX](?P<hex>[0-9a-fA-F]+)|\d+)(?:(?P<float>(?:\.\d*)?(?:[eE][+-]?\d+)?M?)|N|/(?P<divisor>\d+))$"
 )
+_LONG_TEXT: Final = 1 << 20
 
 DEPTH_MAX: Final = 400
 """Brackets that may be nested."""
@@ -126,7 +130,7 @@ class _OpenForm:
     items: list[Any]
 
 
-def read_edn(text: str) -> Edn:
+def read_edn(text: str, depth_max: int = DEPTH_MAX) -> Edn:
     """Parse all values of a text. A text that ends inside a top-level vector keeps the elements that are whole.
 
     Raises:
@@ -135,7 +139,7 @@ def read_edn(text: str) -> Edn:
     root = _OpenForm("", 0, [])
     stack = [root]
     starts: dict[int, int] = {}
-    for match in with_deadline_checks(_TOKEN.finditer(text)):
+    for match in chain.from_iterable(_tokenize(text)):
         kind = match.lastgroup
         if kind is None:  # a comment, or the end of the text
             continue
@@ -154,8 +158,8 @@ def read_edn(text: str) -> Edn:
         elif kind == "atom":
             _add(stack, _parse_atom(token, offset))
         elif kind in {"open", "discard"}:
-            if len(stack) > DEPTH_MAX:
-                raise EdnError(offset, f"found more than {DEPTH_MAX} brackets open at once")
+            if len(stack) > depth_max:
+                raise EdnError(offset, f"found more than {depth_max} brackets open at once")
             stack.append(_open(token, offset))
         elif kind == "close":
             _close(stack, token, offset, starts)
@@ -170,6 +174,13 @@ def read_edn(text: str) -> Edn:
     if len(stack) > 1:
         return _keep_complete(stack, text, starts)
     return Edn(values=root.items, truncated_at=None, starts=starts)
+
+
+def _tokenize(text: str) -> Iterator[list[re.Match[str]]]:
+    for batch in read_batches(_TOKEN.finditer(text)):
+        if len(text) > _LONG_TEXT:
+            report_progress("parsing EDN", batch[0].start(), len(text))
+        yield batch
 
 
 def _open(token: str, offset: int) -> _OpenForm:

@@ -21,8 +21,6 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
-from splitbrain.history.foreign.edn import EdnError, read_edn
-from splitbrain.history.op import Op
 from splitbrain.history.validate import WrittenEvent, quote_value
 from splitbrain.verdicts.fault_facts import FaultFacts
 
@@ -52,7 +50,7 @@ _OLD_PARTITION: Final = "Cut off "
 def translate(events: list[WrittenEvent]) -> list[WrittenEvent]:
     """Return the events with their faults in our form. If the nemesis is not Jepsen's, they are unchanged."""
     rows = [row for row, event in enumerate(events) if not event.is_client()]
-    if not is_jepsens([events[row] for row in rows]):
+    if not rows or not all(_is_in_jepsens_form(events[row]) for row in rows):
         return events
     translated = list(events)
     translator = _ActionTranslator({events[row].f for row in rows})
@@ -74,12 +72,7 @@ def list_facts(events: Sequence[WrittenEvent]) -> dict[str, FaultFacts]:
     return {kind: facts for kind, facts in _FACTS.items() if f"start-{kind}" in functions}
 
 
-def is_jepsens(fault_events: Sequence[WrittenEvent | Op]) -> bool:
-    """Whether these events of a nemesis need `translate`."""
-    return bool(fault_events) and all(map(_is_in_jepsens_form, fault_events))
-
-
-def _is_in_jepsens_form(event: WrittenEvent | Op) -> bool:
+def _is_in_jepsens_form(event: WrittenEvent) -> bool:
     has_our_fields = isinstance(event.value, dict) and ("fault" in event.value or "proven" in event.value)
     return event.type == "info" and not has_our_fields
 
@@ -156,6 +149,8 @@ def _build_value(f: str, completion: WrittenEvent) -> dict[str, Any]:
 def _find_grudge(value: Any) -> dict[str, set[str]]:
     """Find Jepsen's "grudge": for each node, the nodes whose packets it drops. Empty if the result has none."""
     if isinstance(value, str) and value.startswith(_OLD_PARTITION):
+        from splitbrain.history.foreign.edn import EdnError, read_edn
+
         try:
             value = read_edn(value.removeprefix(_OLD_PARTITION)).values
         except EdnError:

@@ -12,6 +12,7 @@ from splitbrain.checkers.transactions.table import tabulate_history
 from splitbrain.history import Header, History
 from splitbrain.history.op import Op
 from splitbrain.history.reader import read_history
+from tests.support.column_readers import read_with
 
 HEADER_LINE = '{"splitbrain":1,"model":"list-append"}\n'
 
@@ -55,7 +56,7 @@ def list_micro_ops(table):
 
 def test_a_plain_file_gives_the_same_table_as_the_general_reader(tmp_path):
     path = write_history(tmp_path, HEADER_LINE + EVENTS)
-    history = read_transactions(path)
+    history = read_with(read_transactions, path)
     assert history is not None
     table = history.table
     general = tabulate_history(read_history(path))
@@ -71,7 +72,7 @@ def test_a_plain_file_gives_the_same_table_as_the_general_reader(tmp_path):
 def test_a_truncated_file_is_read_up_to_its_last_complete_line(tmp_path):
     for head, last_line in ((HEADER_LINE, 12), ("", 11)):
         path = write_history(tmp_path, head + EVENTS + '{"process":9,"ty')
-        history = read_transactions(path)
+        history = read_with(read_transactions, path)
         assert history.truncated == read_history(path).truncated != ""
         assert f"in line {last_line};" in history.truncated
         assert len(history.events) == 10
@@ -94,9 +95,7 @@ UNSUPPORTED = {
     "two invocations": HEADER_LINE + format_event(0, "invoke", [["append", "x", 1]]) * 2,
     "a broken line": HEADER_LINE + EVENTS + '{"process":9,"ty\n' + EVENTS,
     "a session": HEADER_LINE + format_event(0, "invoke", [["r", "x", None]], session="s"),
-    "an error that is no string": HEADER_LINE
-    + format_event(0, "invoke", [])
-    + format_event(0, "info", [], error={"why": 1}),
+    "a negative process": HEADER_LINE + format_event(-1, "invoke", []),
     "a list that is written": HEADER_LINE
     + format_event(0, "invoke", [["w", "x", [1]]])
     + format_event(0, "ok", [["w", "x", [1]]]),
@@ -116,11 +115,11 @@ UNSUPPORTED = {
 
 @pytest.mark.parametrize("name", UNSUPPORTED)
 def test_an_unsupported_file_is_left_to_the_general_reader(tmp_path, name):
-    assert read_transactions(write_history(tmp_path, UNSUPPORTED[name])) is None
+    assert read_with(read_transactions, write_history(tmp_path, UNSUPPORTED[name])) is None
 
 
 def test_a_missing_file_is_left_to_the_general_reader(tmp_path):
-    assert read_transactions(tmp_path / "none.jsonl") is None
+    assert read_with(read_transactions, tmp_path / "none.jsonl") is None
 
 
 def test_values_of_any_type_are_checked():

@@ -17,6 +17,7 @@ from splitbrain.history.op import Op
 from splitbrain.history.operations import pair
 from splitbrain.history.reader import read_history
 from splitbrain.randomness.streams import Random
+from tests.support.column_readers import read_with
 
 ODD_VALUES: list[Any] = [
     None,
@@ -127,8 +128,7 @@ def every_file_is_long(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_the_columns_match_the_events(tmp_path: Path, seed: int, values: list[Any], keys: list[Any]) -> None:
     ops = random_events(Random(seed), values, keys, 150, with_faults=seed > 2)
     path = write_history(tmp_path / "history.jsonl", ops)
-    header_line = path.read_bytes().split(b"\n")[0]
-    history = columnar.read_columns(path, len(header_line) + 1, Header(1))
+    history = read_with(columnar.read_columns, path, Header(1))
     assert history is not None
     assert_same(history, ops)
     assert_same(read_history(path), ops)
@@ -231,9 +231,9 @@ def test_doubtful_input_is_left_to_the_plain_reader(tmp_path: Path, lines: Any, 
         events = [{"index": place, **fields} for place, fields in enumerate(events)]
     path = tmp_path / "history.jsonl"
     path.write_text("".join(json.dumps(fields, separators=(",", ":")) + "\n" for fields in events))
-    assert columnar.read_columns(path, 0, Header(1, "cas-register")) is None
+    assert read_with(columnar.read_columns, path, Header(1, "cas-register")) is None
     path.write_text("".join(text + "\n" for text in before))
-    assert columnar.read_columns(path, 0, Header(1, "cas-register")) is not None
+    assert read_with(columnar.read_columns, path, Header(1, "cas-register")) is not None
 
 
 def test_events_of_a_file_that_has_changed_are_rejected(tmp_path: Path) -> None:

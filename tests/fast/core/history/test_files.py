@@ -15,6 +15,7 @@ from splitbrain.history.columnar import read_columns
 from splitbrain.history.events import Events
 from splitbrain.history.header import Header
 from splitbrain.history.reader import read_history
+from tests.support.column_readers import read_with
 
 HEADER = '{"splitbrain":1,"model":"register"}\n'
 
@@ -69,13 +70,13 @@ def test_long_transactions_are_read_compressed(tmp_path: Path) -> None:
     text = "".join(json.dumps(op) + "\n" for op in ops)
     path = tmp_path / "transactions.gz"
     path.write_bytes(gzip.compress(text.encode()))
-    history = read_transactions(path)
+    history = read_with(read_transactions, path)
     assert history is not None
     assert [op.type for op in history.events] == ["invoke", "ok"]
 
 
 def test_events_stay_readable_after_their_file_was_compressed(run: Run) -> None:
-    history = read_columns(run.history_path, len(HEADER), Header(1, "register"))
+    history = read_with(read_columns, run.history_path, Header(1, "register"))
     assert history is not None
     run.pack_history()
     assert history.events[-1].value == 149

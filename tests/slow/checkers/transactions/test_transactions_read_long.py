@@ -10,8 +10,10 @@ from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.transactions import Transactions
 from splitbrain.checkers.transactions.column_reader import read_transactions
 from splitbrain.history import Header
+from splitbrain.history.access import find_reads
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.history.reader import read_history
+from tests.support.column_readers import read_with
 from tests.support.oracle.random_transactions import made
 from tests.support.oracle.transactions import CHECKS
 from tests.support.oracle.verification import verify
@@ -53,7 +55,7 @@ def test_both_readers_give_the_same_verdict_and_verification(tmp_path, seeds):
         events, _ = made(seed)
         write_history(path, random, events)
         level = LEVELS[seed % len(LEVELS)]
-        columnar = read_transactions(path)
+        columnar = read_with(read_transactions, path)
         plain = read_history(path)
         assert columnar is not None, seed
         assert columnar.truncated == plain.truncated, seed
@@ -62,6 +64,7 @@ def test_both_readers_give_the_same_verdict_and_verification(tmp_path, seeds):
         assert verify(columnar, verdict) == verify(plain, verdict) == [], (seed, level)
         assert list(columnar.events) == list(plain.events), seed
         assert columnar.fault_events == plain.fault_events, seed
+        assert find_reads(columnar.operations).tolist() == find_reads(plain.operations).tolist(), seed
         assert columnar.last_ns == plain.last_ns
         answers[verdict.answer] += 1
         if verdict.answer == "valid":
