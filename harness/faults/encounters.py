@@ -5,8 +5,8 @@ clock. If the environment can count the servers' own encounters, the event that 
 
     {"fault": "port-1", ..., "reached": false, "evidence": ["6 links probed, all pass again", "no packet ... met it"]}
 
-If no server ran into the fault, but it was too short to expect that, the event has `"unmet": true` instead. So it has
-if the count is unknown, and the fault has no other evidence.
+If no server ran into the fault, but it was too short to expect that, the event has `"unmet": true` instead.
+The same applies if the count is unknown, and the fault has no other evidence.
 
 A *bystander* is a service that clients do not call and faults do not target. It may be on the path of every request, or
 only collect metrics. If all packets that met a fault were from or to one, the event has `"only_bystanders": true`, and

@@ -159,9 +159,10 @@ class FaultNemesis:
 
         others = [other for other in self._runners.values() if other is not runner and other.active is not None]
         frozen_nodes = _nodes_targeted_by(other for other in others if "freezes" in other.kind.needs)
-        has_happened = is_start and index in self.phases.direct_injections  # unless it is recorded, it is never healed
+        # If a trigger has already injected the fault, it must be recorded, so that it gets healed.
+        has_happened = is_start and index in self.phases.direct_injections
         if frozen_nodes and not has_happened:
-            return op.fail(f"not-now: {' '.join(sorted(frozen_nodes))} stands still, so no fault can be changed")
+            return op.fail(f"not-now: {' '.join(sorted(frozen_nodes))} is frozen, so no fault can be changed")
 
         if is_start:
             completion = await self._inject(runner, op, others)

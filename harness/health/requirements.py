@@ -446,7 +446,7 @@ def _need_affected_traffic(run: RecordedRun) -> Iterator[CoverageGap]:
         return
     if any(fault.is_unmet for fault in faults):
         yield CoverageGap(
-            "The only faults were network faults, and they affected no traffic between the servers.",
+            "The only faults were network faults, and none was seen to affect traffic between the servers.",
             ADVICE_LONGER_FAULTS,
         )
 

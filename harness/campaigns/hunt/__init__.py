@@ -7,5 +7,7 @@
 - `trials` and `crash_points`: list the faults of that plan
 - `states`: which rare states the runs have reached
 - `hunt_run`: one run in a worker, and what it reports back
+- `liveness` and `instrumentation`: the reruns that confirm a finding
+- `time_use` measures the pace of runs, from which `lengths` sizes the next
 - `record`: the hunt's line in the index
 """

@@ -511,7 +511,7 @@ class Hunt(Campaign):
         self.report = HuntReport(
             title=f"{system} on {plan.on}",
             server=server,
-            outcome=self._check(result.total),
+            outcome=self._decide_outcome(result.total),
             seed=plan.seed,
             seconds=round(self._elapsed_s(), 1),
             ending=self._explain_stop_reason(result, at_finding=ended_at_finding),
@@ -565,7 +565,7 @@ class Hunt(Campaign):
             return f"It stopped {left_s:.0f} s before its time limit, because there was no time for another run."
         return ""
 
-    def _check(self, total: RunTally) -> Literal["valid", "violation", "untested", "harness"]:
+    def _decide_outcome(self, total: RunTally) -> Literal["valid", "violation", "untested", "harness"]:
         if self.findings:
             return "violation"
         if any(total.outcomes[outcome] for outcome in FAILED):

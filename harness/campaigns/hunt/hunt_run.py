@@ -129,7 +129,7 @@ class Problem:
 
     @classmethod
     def of(cls, outcome: str, reason: str, facts: HuntRunFacts) -> Problem | None:
-        """Return the problem of a run, which may have failed outside its run; None if it is decided."""
+        """Return why a run has no verdict, including a failure of its worker; None if it is decided."""
         if facts.problem is not None and outcome not in FAILED:
             return facts.problem
         return None if outcome in DECIDED else cls(outcome, make_signature(reason))

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import msgspec
-
 from splitbrain.archive.record import Record, RecordedAnomaly, RunConfiguration
 from splitbrain.archive.store import Run
 from splitbrain.base import clock
@@ -11,7 +9,7 @@ from splitbrain.harness.campaigns.planned_runs import find_versions
 from splitbrain.harness.publishing.records import configuration_of, variant_of
 from splitbrain.plan import Plan
 from splitbrain.verdicts.hunt import HuntReport
-from splitbrain.verdicts.verdict import FAILED, Outcome, are_enough_decided, name_finding
+from splitbrain.verdicts.verdict import FAILED, are_enough_decided, name_finding
 
 
 def build_hunt_record(directory: Run, plan: Plan, report: HuntReport, *, nightly: str = "") -> Record:
@@ -32,28 +30,17 @@ def build_hunt_record(directory: Run, plan: Plan, report: HuntReport, *, nightly
         )
         for finding in report.findings
     ]
-    reason = ""
-    if report.problems and not are_enough_decided(report.decided, report.runs):
-        reason = report.problems[0].reason
+    failed_runs = sum(report.outcomes.get(outcome, 0) for outcome in FAILED)
     caveat = ""
     has_untried_faults = bool(report.faults_noun) and report.tried < len(report.fault_rows)
     if has_untried_faults and not findings:
         caveat = f"covered {report.describe_fault_coverage()}"
-    outcome: Outcome
-    if findings:
-        outcome = "violation"
-        headline = findings[0].headline
-    elif report.decided:
-        outcome = "valid"
-        headline = "No anomalies found"
-    else:
-        outcome = "untested"
-        headline = "No run reached a verdict"
-    record = Record(
+    headline = "No anomalies found" if report.outcome == "valid" else report.headline
+    return Record(
         run=directory.name_in_store,
         at=clock.utc_now().isoformat(timespec="seconds"),
-        outcome=outcome,
-        headline=headline,
+        outcome=report.outcome,
+        headline=findings[0].headline if findings else headline,
         versions=find_versions(plan.system),
         kind="hunt",
         configuration=describe_hunt_configuration(plan),
@@ -61,30 +48,26 @@ def build_hunt_record(directory: Run, plan: Plan, report: HuntReport, *, nightly
         name=plan.name or "",
         variant=variant_of(plan),
         findings=tuple(findings),
-        reason=reason,
+        reason=_explain(report, failed_runs),
         caveat=caveat,
         seed=plan.seed,
         runs=report.runs,
-        decided=report.decided,
+        decided=0 if report.outcome == "untested" else report.decided,  # so that it resolves no earlier finding
+        failed_runs=failed_runs,
         nightly=nightly,
         page="hunt.html",
     )
-    if report.outcome == "untested" and (report.problems or report.untested):  # a few decided runs are not enough
-        reason = (
-            " ".join([f"{report.headline}.", *report.common_gaps]) if report.untested else report.problems[0].reason
-        )
-        return msgspec.structs.replace(record, outcome="untested", headline=report.headline, reason=reason, decided=0)
 
-    failed_runs = sum(report.outcomes.get(outcome, 0) for outcome in FAILED)
-    if not failed_runs:
-        return record
-    reason = f"{failed_runs} of the {report.runs} runs of this hunt failed."
-    failures = [problem for problem in report.problems if problem.outcome in FAILED]
-    if failures:
-        reason += f" Run {failures[0].run_number}: {failures[0].reason}"
-    return msgspec.structs.replace(
-        record, outcome=report.outcome, headline=report.headline, reason=reason, failed_runs=failed_runs
-    )
+
+def _explain(report: HuntReport, failed_runs: int) -> str:
+    """Say why runs failed, or why the hunt tested too little; "" if neither applies."""
+    if failed_runs:
+        failures = [f"Run {each.run_number}: {each.reason}" for each in report.problems if each.outcome in FAILED]
+        return " ".join([f"{failed_runs} of the {report.runs} runs of this hunt failed.", *failures[:1]])
+    if report.outcome == "untested" and (report.untested or not report.problems):
+        return " ".join([f"{report.headline}.", *report.common_gaps])
+    lacks_verdicts = report.outcome == "untested" or not are_enough_decided(report.decided, report.runs)
+    return report.problems[0].reason if lacks_verdicts and report.problems else ""
 
 
 def describe_hunt_configuration(plan: Plan) -> RunConfiguration:

@@ -20,7 +20,6 @@ from collections.abc import Sequence
 import msgspec
 
 from splitbrain.harness.faults.schedule.scenarios import FAULTS_MAX, QUORUM_NODES, find_scenario, sample_scenarios
-from splitbrain.history.profile import Profile
 from splitbrain.plan.plan import AUTO_TARGET, Plan
 from splitbrain.plan.script import PlannedFault, split_target
 from splitbrain.randomness.streams import Random, Streams
@@ -34,7 +33,7 @@ def sample_faults(plan: Plan, streams: Streams, *, is_real: bool = False) -> tup
         return ()
     scenarios = [name for name in plan.scenarios if find_scenario(name).kinds.issubset(plan.nemesis)]
     if scenarios:
-        return sample_scenarios(scenarios, Profile(), plan.time_limit_s, streams.stream("schedule"))
+        return sample_scenarios(scenarios, plan.time_limit_s, streams.stream("schedule"))
     if not plan.combine:
         return tuple(_sample_sequence(plan, plan.nemesis, streams.stream("schedule"), is_real))
     faults = []

@@ -1,10 +1,10 @@
-"""Fault scenarios: short sequences of targeted, overlapping faults. Each provokes a known replication bug.
+"""Fault scenarios: short sequences of targeted, overlapping faults. Each targets a class of replication bugs.
 
 Default runs and hunts sample their faults from this table. A fault targets a role, which is resolved when it starts,
 and most faults last until a successor serves. So the same list suits fast and slow systems (`pacing.py`).
 
 >>> from splitbrain.randomness.streams import Streams
->>> faults = sample_scenarios(["kill-in-partition"], Profile(), 10.0, Streams(1).stream("schedule"))
+>>> faults = sample_scenarios(["kill-in-partition"], 10.0, Streams(1).stream("schedule"))
 >>> [(fault.scenario, fault.kind, fault.target) for fault in faults[:2]]
 [('kill-in-partition#1', 'partition', 'leader'), ('kill-in-partition#1', 'kill', 'there')]
 """
@@ -514,20 +514,18 @@ def list_feasible(kinds: Collection[str], *, nodes: int, keeps_data: bool, has_r
     return names
 
 
-def sample_scenarios(
-    names: Sequence[str], profile: Profile, length_s: float, random: Random
-) -> tuple[PlannedFault, ...]:
+def sample_scenarios(names: Sequence[str], length_s: float, random: Random) -> tuple[PlannedFault, ...]:
     """Sample the faults of a run: more scenarios than fit, because their durations are unknown.
 
     The scenarios come in the given order first, and then in shuffled passes. So none is repeated before all were tried.
 
     Args:
         names: The scenarios, as `find_scenario` takes them.
-        profile: The measured behaviour of the system. Times are multiples of its election time.
         length_s: The length of the main phase.
     """
     if not names:
         return ()
+    profile = Profile()  # nothing is measured yet
     maker = FaultMaker(election_s=max(ELECTION_S_MIN, profile.election_s), random=random)
     # With its pause, hardly any scenario is shorter than two elections.
     count = max(len(names), math.ceil(length_s / (2 * maker.election_s)))

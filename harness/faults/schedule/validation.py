@@ -97,7 +97,7 @@ def _check_program(target: str, kinds: Collection[str], system: Deployment, on: 
 def _check_operation(plan: Plan, operations: Collection[str], op: PlannedOp, where: str) -> None:
     if not 0 <= op.worker < plan.concurrency:
         last = plan.concurrency - 1
-        raise PlanError(f"{where}: there is no worker {op.worker}; the concurrency makes {last} the last.")
+        raise PlanError(f"{where}: there is no worker {op.worker}; workers are numbered 0 to {last}.")
     if op.at_s < 0:
         raise PlanError(f"{where}: at_s must not be negative, found {op.at_s:g}.")
     if op.f not in operations:

@@ -110,7 +110,7 @@ def test_a_fault_of_unknown_effect_does_not_exempt_ineffective_ones() -> None:
 def test_brief_partitions_without_traffic_leave_a_run_untested_if_there_was_no_other_fault() -> None:
     unmet = fault("partition", 1, [], unmet=True)
     assert list_reasons(*unmet) == [
-        "The only faults were network faults, and they affected no traffic between the servers."
+        "The only faults were network faults, and none was seen to affect traffic between the servers."
     ]
     assert list_reasons(*unmet, *fault("kill", 2, [])) == []
     assert list_reasons(*unmet, *fault("partition", 2, [], reached=True)) == []

@@ -191,7 +191,7 @@ def test_no_fault_is_injected_or_healed_while_a_node_is_frozen() -> None:
     (_, _, cut, heal, thaw, late), to_heal = run_faults(
         machines, "start-latency", "start-freeze", "start-kill", "stop-latency", "stop-freeze", "stop-latency"
     )
-    assert cut.error == heal.error == "not-now: n2 stands still, so no fault can be changed"
+    assert cut.error == heal.error == "not-now: n2 is frozen, so no fault can be changed"
     assert cut.type == "fail"
     assert heal.type == "fail"
     assert thaw.value["proven"]

@@ -14,7 +14,7 @@ from splitbrain.harness.faults.schedule.validation import check_lists
 from splitbrain.harness.faults.targets import with_nodes_for_services
 from splitbrain.history.faults import fault_windows
 from splitbrain.history.op import LEADER_SEEN, NEMESIS, Op
-from splitbrain.history.profile import Profile, learn_profile
+from splitbrain.history.profile import learn_profile
 from splitbrain.interfaces.lifecycle import Lifecycle
 from splitbrain.interfaces.system import System
 from splitbrain.plan import Plan
@@ -27,7 +27,7 @@ ALL_KINDS = sorted(set().union(*(scenario.kinds for scenario in SCENARIOS.values
 
 
 def draw(names, length_s=30.0):
-    return sample_scenarios(names, Profile(), length_s, Streams(1).stream("schedule"))
+    return sample_scenarios(names, length_s, Streams(1).stream("schedule"))
 
 
 @dataclass

@@ -312,6 +312,8 @@ def test_a_hunt_in_which_no_fault_took_effect_is_untested_unless_it_has_none(tmp
     without_faults = {1: WorkerResult(outcome="valid", is_decided=True, facts=HuntRunFacts(operations=100))}
     report = run_hunt(Hunt(STORE, HuntOptions(runs=1)), without_faults, tmp_path)
     assert (report.outcome, report.headline) == ("untested", "No fault took effect")
+    [record] = [record for record in index.read(tmp_path) if record.kind == "hunt"]
+    assert (record.outcome, record.reason, record.decided) == ("untested", "No fault took effect.", 0)
     assert run_hunt(Hunt({**STORE, "nemesis": ()}, HuntOptions(runs=1)), without_faults, tmp_path).outcome == "valid"
 
 
