@@ -27,7 +27,7 @@ WRITES: Final = ("w", "append")
 SCANS: Final = ("rr", "rp")
 """A range read and a predicate read."""
 FACTS_EVENTS_PER_S: Final = 40_000
-"""A `TxnHistory` takes about 2 kB per event. It is built only if it would be finished even at this speed."""
+"""A low estimate of how fast a `TxnHistory` is built. One that times out wastes about 2 kB per event."""
 
 
 class KeyMicroOp(msgspec.Struct, frozen=True, gc=False):
@@ -275,6 +275,7 @@ def read_related(history: History, invocations: Iterable[int]) -> TxnHistory | N
             related.append(op)
     require_time(2 * len(related) / FACTS_EVENTS_PER_S)
     facts = TxnHistory(history, sorted(related, key=lambda op: op.invoke))
+    # The facts about other keys are incomplete. So looking up a transaction that uses one must fail.
     facts.txns = {index: txn for index, txn in facts.txns.items() if all(each.key in keys for each in txn.micro_ops)}
     return facts
 

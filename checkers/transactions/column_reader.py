@@ -193,10 +193,7 @@ class _TransactionReader:
             notes=self._other_fields.notes,
             table=table,
         )
-        # Fill two cached properties, which would otherwise decode every event.
-        history.__dict__["operations"] = self._with_nodes_and_errors(operations)
-        history.__dict__["fault_events"] = self._fault_events
-        return history
+        return history.with_columns(self._with_nodes_and_errors(operations), self._fault_events)
 
     def _with_nodes_and_errors(self, operations: Operations) -> Operations:
         last_event = np.maximum(operations.invoke, operations.completion)

@@ -576,17 +576,17 @@ def _split_value(value: Any, intern: Callable[[Any], int]) -> tuple[int, int, in
 
 
 @gc_paused()
-def read_columns(lines: JsonLines, header: Header) -> History | None:
+def read_columns(lines: JsonLines, header: Header, preferred: Sequence[str] = ()) -> History | None:
     """Read a history into columns, or return None if it needs the plain reader.
 
-    If the header names no model, the result has the guessed one.
+    If the header names no model, the result has the guessed one. `preferred` is as for `guess_model`.
     """
     parser = _BlockParser()
     parsed = _read_blocks(lines, parser)
     if parsed is None:
         return None
     columns, events = parsed
-    return _build_history(columns, events, parser, header, lines.edn_lines)
+    return _build_history(columns, events, parser, header, lines.edn_lines, preferred)
 
 
 def _read_blocks(lines: JsonLines, parser: _BlockParser) -> tuple[_BlockColumns, Events] | None:
@@ -611,12 +611,17 @@ def _read_blocks(lines: JsonLines, parser: _BlockParser) -> tuple[_BlockColumns,
 
 
 def _build_history(
-    columns: _BlockColumns, events: Events, parser: _BlockParser, header: Header, lines: Sequence[int]
+    columns: _BlockColumns,
+    events: Events,
+    parser: _BlockParser,
+    header: Header,
+    edn_lines: Sequence[int],
+    preferred: Sequence[str],
 ) -> History | None:
     is_fault = columns["process"] == parser.number_process(NEMESIS)
     examples = _list_examples(columns, is_fault, parser)
 
-    model = header.model or guess_model(examples).model
+    model = header.model or guess_model(examples, () if header.splitbrain else preferred).model
     if not header.model and any(event.f in _AMBIGUOUS_FUNCTIONS for event in examples):
         return None
     if not header.splitbrain and needs_translation(examples, header.model):
@@ -637,11 +642,8 @@ def _build_history(
     if operations is None or any(error != "empty" and means_empty(error) for error in operations.errors):
         return None
 
-    # Fill in the cached properties, which would otherwise decode every event.
-    history = History(header, events, header.truncated, lines=lines, notes=parser.other_fields.notes)
-    history.__dict__["operations"] = operations
-    history.__dict__["fault_events"] = [events[row] for row in np.flatnonzero(is_fault).tolist()]
-    return history
+    history = History(header, events, header.truncated, lines=edn_lines, notes=parser.other_fields.notes)
+    return history.with_columns(operations, [events[row] for row in np.flatnonzero(is_fault).tolist()])
 
 
 def _is_certain(columns: _BlockColumns, examples: Sequence[WrittenEvent], header: Header) -> bool:

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from copy import copy
 from dataclasses import dataclass, field, replace
 from functools import cached_property
+from typing import Self
 
 import numpy as np
 
@@ -57,6 +58,12 @@ class History:
         fault_times = [op.time for op in self.fault_events if op.time is not None]
         return max(last_invoke_ns, last_response_ns, *fault_times)
 
+    def with_columns(self, operations: Operations, fault_events: Sequence[Op]) -> Self:
+        """Return the history with these two properties filled in. Computing them would decode every event."""
+        history = copy(self)
+        history.__dict__.update(operations=operations, fault_events=fault_events)
+        return history
+
     def with_header(self, header: Header) -> History:
         """Return the same events under another header. Unlike `replace`, this keeps the cached properties."""
         history = copy(self)
@@ -78,13 +85,10 @@ class History:
             return self
         events = self.events
         events = events.with_origin(origin_ns) if isinstance(events, Events) else shift_times(events, origin_ns)
-        shifted = replace(self, events=events)
-        # Fill two cached properties, which would otherwise decode every event.
-        shifted.__dict__["fault_events"] = shift_times(self.fault_events, origin_ns)
-        shifted.__dict__["operations"] = replace(
+        operations = replace(
             rows,
             events=events,
             invoke_ns=np.maximum(rows.invoke_ns - origin_ns, -1),
             response_ns=np.maximum(rows.response_ns - origin_ns, -1),
         )
-        return shifted
+        return replace(self, events=events).with_columns(operations, shift_times(self.fault_events, origin_ns))

@@ -157,12 +157,10 @@ def read_history(
     try:
         file = None
         with open_json_lines(path) if size_of(path) >= LONG else nullcontext() as lines:
-            if (
-                lines
-                and names == NO_NAMES
-                and (history := _read_columns(lines, changes, ignored_fields, column_reader))
-            ):
-                return history
+            if lines and names == NO_NAMES:
+                history = _read_columns(lines, changes, preferred, ignored_fields, column_reader)
+                if history is not None:
+                    return history
             if lines and lines.edn_lines:
                 file = _read_translated_edn(lines, names, ignored_fields)
         file = file or _parse(path, read_content(path, bytes_max).removeprefix(BOM), names, ignored_fields)
@@ -232,7 +230,11 @@ def _parse(path: Path, raw: bytes, names: Names, ignored_fields: Sequence[str]) 
 
 
 def _read_columns(
-    lines: JsonLines, changes: Mapping[str, Any], ignored_fields: Sequence[str], column_reader: ColumnReader | None
+    lines: JsonLines,
+    changes: Mapping[str, Any],
+    preferred: Sequence[str],
+    ignored_fields: Sequence[str],
+    column_reader: ColumnReader | None,
 ) -> History | None:
     """Read a history into columns, or return None if it needs the plain reader."""
     if lines.edn_lines and ignored_fields:
@@ -244,18 +246,17 @@ def _read_columns(
     if history is None:
         from splitbrain.history.columnar import read_columns
 
-        history = read_columns(lines, header)
+        history = read_columns(lines, header, preferred)
     if history is None or header.splitbrain or not history.fault_events:
         return history
     from splitbrain.history.foreign import adapt_faults
 
     written = [WrittenEvent(*msgspec.structs.astuple(op)) for op in history.fault_events]
     written, header = adapt_faults(written, history.header)
-    history = history.with_header(header)
-    history.__dict__["fault_events"] = [make_op(event, event.index) for event in written]
+    fault_events = [make_op(event, event.index) for event in written]
     assert isinstance(history.events, Events)
-    history.events.override(history.fault_events)
-    return history
+    history.events.override(fault_events)
+    return history.with_header(header).with_columns(history.operations, fault_events)
 
 
 def _read_translated_edn(lines: JsonLines, names: Names, ignored_fields: Sequence[str]) -> _ParsedFile | None:

@@ -144,7 +144,7 @@ def _rewrite(block: bytes, line_ends: NDArray[np.intp]) -> bytes:
     changed = np.flatnonzero((initials == ord(":")) | (initials == ord("n")))
     starts, ends, is_keyword = starts[changed], ends[changed], initials[changed] == ord(":")
 
-    # Each of the other words grows by one byte: `:ok` becomes `"ok"`, and `nil` becomes `null`.
+    # Keywords and `nil` grow by one byte: `:ok` becomes `"ok"`, and `nil` becomes `null`.
     json[starts[is_keyword & (ends - starts > 1)]] = ord('"')
     json[starts[ends - starts == 1]] = _INVALID
     others = starts[~is_keyword]

@@ -74,6 +74,22 @@ def test_the_related_transactions_confirm_the_same_anomalies_as_all(seeds, monke
     assert min(refuted[True], refuted[False]) > len(seeds) / 50, refuted
 
 
+def test_usual_verdicts_are_confirmed_without_all_transactions_in_memory(monkeypatch):
+    monkeypatch.setattr(verifier, "TxnHistory", None)
+    rules = set()
+    for history in map(make_history, range(100)):
+        verdict = Transactions().check(history, Budget())
+        is_usual = all(
+            anomaly.rule == "txn-read"
+            or (anomaly.rule == "txn-cycle" and "cm" not in str(anomaly.certificate["edges"]))
+            for anomaly in verdict.anomalies
+        )
+        if is_usual:
+            assert verify(history, verdict, Transactions()) == []
+            rules.update([anomaly.rule for anomaly in verdict.anomalies] or [verdict.answer])
+    assert rules >= {"valid", "txn-read", "txn-cycle"}
+
+
 def list_missing_appends(history):
     micro_ops = [(op, *micro_op) for op in operations(history) if op.kind == "ok" for micro_op in op.result]
     if any(f == "w" for _, f, _, _ in micro_ops):

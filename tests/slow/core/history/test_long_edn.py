@@ -120,10 +120,10 @@ def make_transactions(random, count):
     return lines
 
 
-def describe_reading(path):
+def describe_reading(path, model=None, preferred=()):
     """Return the kind of reader, and all that checkers and reports get from it."""
     try:
-        history = load_history(path, CheckOptions(path))
+        history = load_history(path, CheckOptions(path, model=model), preferred)
     except SplitbrainError as error:
         return "rejected", str(error)
     rows = history.operations
@@ -138,7 +138,11 @@ def test_a_long_file_gives_the_history_or_the_error_of_a_short_one(tmp_path, mon
     readers = Counter()
     for seed in seeds:
         random = Random(seed)
-        lines = corrupted(seed).edn().splitlines() if seed % 3 else make_transactions(random, 4)
+        lines, model = make_transactions(random, 4), "list-append"
+        if seed % 3:
+            file = corrupted(seed)
+            lines, model = file.edn().splitlines(), (file.header or {}).get("model")
+        hints = random.choice(((), (model,), (None, ("total-queue", "eventual-set", "counter-bounds"))))
         while random.random() < 0.3:
             lines.insert(random.randint(0, len(lines)), random.choice(FAULTS))
         while lines and random.random() < 0.4:
@@ -146,10 +150,10 @@ def test_a_long_file_gives_the_history_or_the_error_of_a_short_one(tmp_path, mon
             lines[row] = f"{lines[row][:-1]}, :{random.choice(FIELDS)} {make_value(random)}}}"
         (tmp_path / "history.edn").write_bytes(join_lines(random, lines).encode())
         path = random.choice((tmp_path, tmp_path / "history.edn"))
-        _, expected = describe_reading(path)
+        _, expected = describe_reading(path, *hints)
         with monkeypatch.context() as patch:
             patch.setattr(reader, "LONG", 0)
-            kind, actual = describe_reading(path)
+            kind, actual = describe_reading(path, *hints)
         assert actual == expected, (seed, kind)
         readers[kind] += 1
     assert min(readers[kind] for kind in ("rejected", "plain", "History", "TabulatedHistory")) > len(seeds) / 50, (
@@ -181,6 +185,14 @@ def test_the_report_does_not_depend_on_the_reader(jepsen_file, monkeypatch, caps
     monkeypatch.setattr(reader, "LONG", 0)
     assert main(["check", str(jepsen_file), "--format", "details"]) == 1
     assert capsys.readouterr().out == expected
+
+
+def test_a_long_file_gets_the_model_that_its_directory_suggests(tmp_path, monkeypatch):
+    events = [(f, kind) for f in ("enqueue", "dequeue") for kind in ("invoke", "ok")]
+    path = tmp_path / "history.edn"
+    path.write_text("".join(f"{{:process 0, :type :{kind}, :f :{f}, :value 1}}\n" for f, kind in events))
+    monkeypatch.setattr(reader, "LONG", 0)
+    assert reader.read_history(path, preferred=["total-queue"]).header.model == "total-queue"
 
 
 def test_a_full_disk_leaves_the_file_to_the_parser(jepsen_file, monkeypatch):
