@@ -77,6 +77,7 @@ class _ClientEvent(msgspec.Struct, gc=False):
 
 
 _EVENTS: Final = msgspec.json.Decoder(_ClientEvent)
+_RAW: Final = msgspec.json.Decoder(msgspec.Raw)
 _MICRO_OPS: Final = msgspec.json.Decoder(list[list[_MICRO_OP]])
 _KINDS: Final[dict[str, int]] = {"invoke": INVOKE, "ok": OK, "fail": FAIL, "info": INFO, "fault": FAULT}
 # With `map`, these fetch a field of every event without a loop in the interpreter.
@@ -287,7 +288,7 @@ class _TransactionReader:
         values: list[msgspec.Raw] = []
         first_event = 0
         for block in self._read_blocks():
-            lines = [line for line in block.split(b"\n") if line.strip()]
+            lines = _RAW.decode_lines(block)  # as in the first pass, two events may share a line
             start, stop = np.searchsorted(indices, [first_event, first_event + len(lines)])
             for index in indices[start:stop].tolist():
                 values.append(_EVENTS.decode(lines[index - first_event]).value)

@@ -69,6 +69,13 @@ def test_a_plain_file_gives_the_same_table_as_the_general_reader(tmp_path):
     assert verdict.answer == "valid"
 
 
+def test_a_missing_line_feed_does_not_shift_the_later_invocations(tmp_path):
+    text = "".join(line for line in EVENTS.splitlines(keepends=True) if "nemesis" not in line)
+    expected = list_micro_ops(tabulate_history(read_history(write_history(tmp_path, HEADER_LINE + text))))
+    path = write_history(tmp_path, HEADER_LINE + text.replace("\n", "", 1))
+    assert list_micro_ops(read_with(read_transactions, path).table) == expected
+
+
 def test_a_truncated_file_is_read_up_to_its_last_complete_line(tmp_path):
     for head, last_line in ((HEADER_LINE, 12), ("", 11)):
         path = write_history(tmp_path, head + EVENTS + '{"process":9,"ty')
