@@ -42,7 +42,7 @@ from splitbrain.history.fault_effects import assess_faults
 from splitbrain.history.faults import FaultWindow
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.history.parts import PART_MEMORY_PER_BYTE, Parts, estimate_mebibytes
-from splitbrain.history.reader import find_history_file, find_run_directory
+from splitbrain.history.reader import find_history_file, find_run_directory, translate_faults
 from splitbrain.verdicts.result import Counts, Result
 from splitbrain.verdicts.verdict import Verdict
 
@@ -109,6 +109,7 @@ def check_long_file(
             raise NeedsWholeFileError(f"none of its checkers ({names}) checks keys independently")
         with Parts(reader.header, _count_parts(options.history_bytes, options.memory)) as parts:
             tally = read_within(budget, path, _divide, reader, parts, budget)
+            parts.fault_events, parts.header = translate_faults(parts.fault_events, parts.header)
             return _check_parts(reader, parts, tally, checkers, options, budget, is_run=is_run, failure=failure)
     except NeedsWholeFileError as error:
         reason = f"It {_describe_need(options)} It cannot be divided by key, because {error}."

@@ -247,16 +247,22 @@ def _read_columns(
         from splitbrain.history.columnar import read_columns
 
         history = read_columns(lines, header, preferred)
-    if history is None or header.splitbrain or not history.fault_events:
-        return history
-    from splitbrain.history.foreign import adapt_faults
-
-    written = [WrittenEvent(*msgspec.structs.astuple(op)) for op in history.fault_events]
-    written, header = adapt_faults(written, history.header)
-    fault_events = [make_op(event, event.index) for event in written]
+    if history is None:
+        return None
+    fault_events, header = translate_faults(history.fault_events, history.header)
     assert isinstance(history.events, Events)
     history.events.override(fault_events)
     return history.with_header(header).with_columns(history.operations, fault_events)
+
+
+def translate_faults(fault_events: Sequence[Op], header: Header) -> tuple[list[Op], Header]:
+    """Return the events of another tool's nemesis in our form, and the header with the facts of their faults."""
+    if header.splitbrain or not fault_events:
+        return list(fault_events), header
+    from splitbrain.history.foreign import adapt_faults
+
+    events, header = adapt_faults([WrittenEvent(*msgspec.structs.astuple(op)) for op in fault_events], header)
+    return [make_op(event, event.index) for event in events], header
 
 
 def _read_translated_edn(lines: JsonLines, names: Names, ignored_fields: Sequence[str]) -> _ParsedFile | None:

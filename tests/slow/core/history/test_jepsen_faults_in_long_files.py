@@ -2,6 +2,8 @@
 
 import json
 
+from splitbrain.harness.analysis.long_history import check_long_file
+from splitbrain.harness.analysis.options import CheckOptions
 from splitbrain.history import reader
 
 EVENTS = (
@@ -20,3 +22,7 @@ def test_jepsens_faults_are_translated_in_a_long_file_too(tmp_path, monkeypatch)
     path.write_text("\n".join(lines) + "\n")
     monkeypatch.setattr(reader, "LONG", 0)
     assert [event.f for event in reader.read_history(path).fault_events] == ["start-kill", "start-kill"]
+
+    options = CheckOptions(path, memory=100)
+    _, result = check_long_file(options, options.new_budget(str))
+    assert [fault.kind for fault in result.faults] == ["kill"]
