@@ -108,10 +108,8 @@ class Events(Sequence[Op]):
             raise IndexError(f"there are {self._count} events, none with index {index}")
         block = bisect_right(self._firsts, number) - 1
         if block not in self._cache:
-            if (
-                len(self._cache) > 1
-                and sum(self._ends[each] - self._starts[each] for each in self._cache) >= _CACHED_BYTES_MAX
-            ):
+            cached_bytes = sum(self._ends[each] - self._starts[each] for each in self._cache)
+            if len(self._cache) > 1 and cached_bytes >= _CACHED_BYTES_MAX:
                 oldest = next(iter(self._cache))
                 del self._cache[oldest]
             self._cache[block] = self._decode(block)

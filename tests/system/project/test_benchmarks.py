@@ -14,6 +14,7 @@ BENCHMARKS = ROOT / "benchmarks"
 COMMANDS = {
     "checkers/corpus.py": "",
     "checkers/default_check.py": "500",
+    "checkers/whole_command.py": "--transactions 500 --rounds 1",
     "checkers/delivery.py": "1000",
     "checkers/linearizability.py": "--lengths 500 --clients 5",
     "checkers/long_history.py": "--operations 2000 --keys 10 --where here",
