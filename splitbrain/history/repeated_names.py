@@ -76,7 +76,6 @@ def _has_repeated_name(lines: bytes, objects: list[dict[str, msgspec.Raw]]) -> b
         return False
     texts = [text for text in lines.split(b"\n") if text.strip()]
     if len(texts) != len(counts):  # an object spans lines, or shares one
-        objects = map(bytes, _RAW.decode_lines(lines))
-        return find_repeated_name(b"[" + b",".join(objects) + b"]") is not None
+        return find_repeated_name(b"[" + b",".join(_RAW.decode_lines(lines)) + b"]") is not None
     suspects = (text for text, count in zip(texts, counts, strict=True) if text.count(b":") != count)
     return any(find_repeated_name(text) is not None for text in suspects)
