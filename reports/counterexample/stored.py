@@ -101,7 +101,7 @@ def read_run_contents(
     experiments = read_experiments(run)
     instruments = experiments.instruments
     if not instruments and not environment.is_simulated and _was_traced(result):
-        instruments = "The servers ran under strace. The run was not reproduced without it."
+        instruments = "The servers ran under strace. No run without it was tried."
     servers = None if history is None else read_servers(history.fault_events)
     sources = CounterexampleSources(
         history=history,

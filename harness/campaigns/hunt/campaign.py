@@ -25,7 +25,7 @@ from splitbrain.archive.record import Record
 from splitbrain.archive.store import Run
 from splitbrain.base import clock
 from splitbrain.base.system_files import short_name
-from splitbrain.base.words import format_count
+from splitbrain.base.words import format_count, join_words
 from splitbrain.harness.campaigns.executors import count_cores
 from splitbrain.harness.campaigns.headroom import JobRange
 from splitbrain.harness.campaigns.hunt import time_use
@@ -195,6 +195,7 @@ class Hunt(Campaign):
         self._common_gaps: Mapping[str, str] | None = None  # by `CoverageGap.rule`; None until a run is valid
         self._missing: Mapping[str, str] = {}  # as in `HuntRunFacts`, for what every valid run so far left untested
         self._warnings: dict[str, str] = {}  # by `CoverageGap.rule` too
+        self._untested_kinds = set(plan.nemesis if "nemesis" in fields else ())  # of those that the user requested
         self._sampled: Counter[str] = Counter()
         self._values: dict[Column, HuntValue] = {}
         self._cells: dict[tuple[str, Column | None], HuntCell] = {}  # by (fault, column); None is the row's total
@@ -438,6 +439,7 @@ class Hunt(Campaign):
             self._values.setdefault(sampled, HuntValue(column=sampled)).count(result.is_decided, bool(facts.violations))
         if not result.is_decided:
             return
+        self._untested_kinds -= facts.kinds
         for name in self._find_effective_faults(planned_run.sample, facts):
             for column in (None, *planned_run.sample.columns):
                 cell = self._cells.setdefault((name, column), HuntCell())
@@ -508,6 +510,9 @@ class Hunt(Campaign):
         server = str(plan.masked().options.get("server", ""))
         system = "your server" if server else short_name(plan.system)
         ended_at_finding = self._ends_at_finding()
+        not_tested = self.swarm.space.list_not_tested()
+        if self._untested_kinds:
+            not_tested.insert(0, f"the requested {join_words(sorted(self._untested_kinds))} faults")
         self.report = HuntReport(
             title=f"{system} on {plan.on}",
             server=server,
@@ -530,7 +535,7 @@ class Hunt(Campaign):
             values=values,
             faults_noun=self.swarm.space.faults_noun,
             limitations=tuple(self.swarm.describe_undetectable_bugs()),
-            not_tested=tuple(self.swarm.space.list_not_tested()),
+            not_tested=tuple(not_tested),
             untested=tuple(self._missing),
             common_gaps=(*(self._common_gaps or {}).values(), *dict.fromkeys(self._missing.values())),
             warnings=tuple(self._warnings.values()),

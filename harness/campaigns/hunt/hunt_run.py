@@ -146,6 +146,7 @@ class HuntRunFacts:
     Attributes:
         violations: The anomalies that violate a guarantee, the most severe type first.
         took_effect: The scenarios, fault types and crash points that took effect, named as the rows of the grid.
+        kinds: The types of all faults that took effect.
         unfinished: Its last scenario, which its end may have interrupted; "" if that had come before, or there was
             none.
         crashes: Descriptions of the crashes that took effect.
@@ -168,6 +169,7 @@ class HuntRunFacts:
 
     violations: tuple[ViolatedGuarantee, ...] = ()
     took_effect: frozenset[str] = frozenset()
+    kinds: frozenset[str] = frozenset()
     unfinished: str = ""
     crashes: tuple[str, ...] = ()
     states: frozenset[str] = frozenset()
@@ -280,6 +282,7 @@ class HuntRun(PlannedRun[HuntRunFacts]):
         facts = HuntRunFacts(
             violations=self._find_violations(finished),
             took_effect=frozenset(effective_faults),
+            kinds=frozenset(window.kind for window in fault_windows(events) if window.had_effect),
             unfinished="" if self.is_simulated else _name_unfinished(self.plan, events),
             crashes=describe_effective_crashes(self.plan, events),
             states=find_states(finished),

@@ -317,6 +317,13 @@ def test_a_hunt_in_which_no_fault_took_effect_is_untested_unless_it_has_none(tmp
     assert run_hunt(Hunt({**STORE, "nemesis": ()}, HuntOptions(runs=1)), without_faults, tmp_path).outcome == "valid"
 
 
+def test_the_summary_names_a_requested_fault_type_that_never_took_effect(tmp_path):
+    plan = prepare_test(STORE | {"time_limit_s": 3.0, "nemesis": ("pause",), "target": "follower-1"}).plan
+    only_pauses = make_here(HuntRun(name="the hunt", plan=plan))
+    report = run_hunt(Hunt(STORE | {"nemesis": ("pause", "kill")}, HuntOptions(runs=1)), {1: only_pauses}, tmp_path)
+    assert "not tested the requested kill faults;" in " ".join(format_summary(report).split())
+
+
 def test_a_hunt_names_the_coverage_gaps_that_all_its_valid_runs_had(tmp_path):
     limits = {
         1: {"audit": "n1 and n2 did not answer the audit.", "reads": "No read was slow."},
