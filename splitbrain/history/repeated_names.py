@@ -13,7 +13,6 @@ from functools import lru_cache
 from typing import Any, Final, Literal
 
 import msgspec
-import numpy as np
 
 from splitbrain.history.op import Op
 
@@ -61,6 +60,8 @@ def find_other_names(lines: bytes, known: frozenset[str] = _OP_FIELDS) -> set[st
 
 def _count_bytes(text: bytes, character: str) -> int:
     """Like `bytes.count`, but several times faster."""
+    import numpy as np  # `run --help` loads this module
+
     return int(np.count_nonzero(np.frombuffer(text, np.uint8) == ord(character)))
 
 
