@@ -228,6 +228,7 @@ def read_events(store):
 SHOPS = [Cookies, LinkedPages, CursorPages, NumberedPages, HeaderPages, ETags, ErrorsInBody, Idempotency, Bank]
 
 
+@pytest.mark.real_time
 @pytest.mark.parametrize("shop", SHOPS)
 def test_a_correct_service_is_valid(shop, tmp_path):
     assert run(shop(is_broken=False), shop.plan, tmp_path) == 0
