@@ -54,7 +54,7 @@ from splitbrain.history import History
 from splitbrain.verdicts.verdict import Anomaly, Verdict
 
 EVENTS_PER_S: Final = 500_000
-"""The peak throughput of this verifier, on a serial order. See benchmarks/checkers/default_check.py."""
+"""A high estimate of the speed on a serial order, so that its replay is rarely skipped. It needs little memory."""
 
 
 @gc_paused()
