@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from splitbrain.base.words import format_count, format_number
+from splitbrain.base.words import format_count, format_failovers, format_number
 from splitbrain.reports.text import (
     LABEL_LIMIT,
     SENTENCE_LIMIT,
@@ -84,10 +84,9 @@ def describe_outcomes(result: Result) -> str:
     return text
 
 
-def describe_failovers(result: Result) -> str:
-    """Return "2+ failovers", or "" if none was observed. The count is a lower bound."""
-    counts = [verdict.counts.get("changes_of_leader", 0) for verdict in result.verdicts if verdict.role == "coverage"]
-    return f"{format_number(max(counts))}+ failovers" if any(counts) else ""
+def describe_faults(result: Result) -> str:
+    """Count the faults and the failovers: "3 partitions, 1 kill; 2 failovers"."""
+    return "; ".join(filter(None, (format_fault_counts(result.faults), format_failovers(result.failovers))))
 
 
 def summarize_faults(result: Result) -> str:

@@ -78,6 +78,7 @@ def build_coverage_verdict(
         "faults_proven": sum(fault.proven for fault in run.faults),
         "operations_during_faults": run.during_faults,
         "changes_of_leader": run.changes_of_leader or 0,
+        "has_known_leader": int(run.changes_of_leader is not None and run.plan.nodes > 1 and not run.is_leaderless),
         "malformed_responses": len(run.malformed_responses),
         "nodes_that_answered": len(run.answering),
     }

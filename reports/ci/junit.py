@@ -25,8 +25,8 @@ from splitbrain.reports.ci.junit_xml import add_outcome_counts, serialize_suite
 from splitbrain.reports.counterexample import Counterexample
 from splitbrain.reports.coverage import list_guarantee_rows
 from splitbrain.reports.summary import (
+    describe_faults,
     describe_outcomes,
-    format_fault_counts,
     format_fault_name,
     summarize_faults,
     summarize_verdict,
@@ -147,7 +147,7 @@ def _add_run_case(suite: ElementTree.Element, result: Result, verdicts: Sequence
 def _describe_run(result: Result) -> Iterator[str]:
     yield result.headline
     yield f"{describe_outcomes(result)}; {summarize_faults(result)}"
-    yield f"faults: {format_fault_counts(result.faults)}"
+    yield f"faults: {describe_faults(result)}"
     yield result.truncated
     yield from result.notes
     for line in list_coverage_lines(result):

@@ -22,8 +22,8 @@ from splitbrain.reports.summary import (
     GLYPHS,
     RESULT_GLYPHS,
     ROW_GLYPHS,
+    describe_faults,
     describe_outcomes,
-    format_fault_counts,
     format_fault_name,
     format_outcome,
     list_facts,
@@ -71,8 +71,8 @@ def _render_paragraphs(result: Result, counterexample: Counterexample | None) ->
     if rows := list_guarantee_rows(result):
         cells = [(f"{ROW_GLYPHS[row.outcome].unicode} {row.outcome}", row.guarantee, row.detail) for row in rows]
         yield _render_table(("", "guarantee", "result"), cells)
-    if result.faults:
-        yield f"**Faults:** {escape_markdown(format_fault_counts(result.faults))}"
+    if result.faults or result.failovers:
+        yield f"**Faults:** {escape_markdown(describe_faults(result))}"
     if result.reason:
         yield f"> **Why:** {_clean(result.reason, 2000)}"
     for note in (result.truncated, *result.notes):

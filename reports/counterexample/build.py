@@ -124,7 +124,7 @@ def _make_headline_without_finding(result: Result) -> str:
         return f"{headline}, but the run was interrupted"
     if result.plan and not result.faults:
         return f"{headline}, but no fault was injected"
-    caveats = dict.fromkeys(sanitize(gap.caveat, limit=100) for gap in result.gaps if gap.caveat)
+    caveats = [sanitize(caveat, limit=100) for caveat in result.caveats]
     if result.faults and caveats:
         return f"{headline}, but {' and '.join(caveats)}"
     return headline

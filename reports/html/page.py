@@ -34,7 +34,7 @@ from splitbrain.reports.summary import (
     GLYPHS,
     RESULT_GLYPHS,
     ROW_GLYPHS,
-    format_fault_counts,
+    describe_faults,
     format_fault_name,
     list_shown_verdicts,
     summarize_faults,
@@ -213,7 +213,7 @@ def _list_facts(content: Content) -> Iterator[tuple[str, str]]:
         yield "System", _summarize_system(result.plan)
     yield "Load", _summarize_load(result, content.shrunk)
     if result.faults or result.plan:
-        yield "Faults", format_fault_counts(result.faults)
+        yield "Faults", describe_faults(result)
     for row in content.counterexample.nodes:
         if row.versions:
             yield f"Version of {row.node}", describe_versions(row)

@@ -3,7 +3,7 @@
     VIOLATION ✗  Lost writes
     leader-follower / register on sim, seed 11, 33.1 s, 6,136 operations
      ✗ durability  856 of 2,923 acknowledged writes were lost.
-     faults      5 partitions; 3+ failovers
+     faults      5 partitions; 3 failovers
 
      1  11.83 s  A partition isolates n2, the leader, from the other four.
      ...
@@ -45,10 +45,9 @@ from splitbrain.reports.summary import (
     NO_ANOMALIES,
     RESULT_GLYPHS,
     ROW_GLYPHS,
-    describe_failovers,
+    describe_faults,
     describe_missing_verification,
     describe_outcomes,
-    format_fault_counts,
     format_outcome,
     list_facts,
     list_shown_verdicts,
@@ -370,8 +369,7 @@ class _ReportWriter:
         result = self._result
         if not result.plan and not result.faults:
             return []
-        text = "; ".join(filter(None, (format_fault_counts(result.faults), describe_failovers(result))))
-        return self._wrapper.label("faults", text, max_lines=None)
+        return self._wrapper.label("faults", describe_faults(result), max_lines=None)
 
     def _format_guarantees(self) -> Iterator[Text]:
         """Yield one row for each guarantee. On a narrow terminal, the detail wraps below the name."""

@@ -18,6 +18,13 @@ def format_count(number: int, noun: str, plural: str = "") -> str:
     return f"{format_number(number)} {noun}"
 
 
+def format_failovers(count: int | None) -> str:
+    """Return "7 failovers" or "no failover"; "" if the count is unknown."""
+    if count is None:
+        return ""
+    return format_count(count, "failover") if count else "no failover"
+
+
 def join_words(words: Sequence[str], conjunction: str = "and") -> str:
     """Join one or more words.
 

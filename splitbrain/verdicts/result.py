@@ -303,6 +303,20 @@ class Result(msgspec.Struct, frozen=True):
         """All coverage gaps, tolerated or not."""
         return [gap for requirement in self.requirements for gap in requirement.gaps]
 
+    @property
+    def caveats(self) -> tuple[str, ...]:
+        """The clauses that qualify a valid outcome, such as "no failover was tested"."""
+        return tuple(dict.fromkeys(gap.caveat for gap in self.gaps if gap.caveat)) if self.outcome == "valid" else ()
+
+    @property
+    def failovers(self) -> int | None:
+        """How many failovers were observed. None instead of 0 if there was no known leader, or no fault."""
+        for verdict in self.verdicts:
+            count = verdict.counts.get("changes_of_leader")
+            if count or (self.faults and verdict.counts.get("has_known_leader")):
+                return count
+        return None
+
     def to_json(self) -> bytes:
         """Encode the result and its exit code as JSON, with sorted keys."""
         data = msgspec.to_builtins(self)

@@ -1,0 +1,35 @@
+"""Every summary gives the number of failovers, and the caveats of valid runs."""
+
+from pathlib import Path
+
+import pytest
+
+from splitbrain.harness.cli import main
+from tests.support.campaigns import execute_runs_here
+
+PLAN = "nodes = 3\nseed = 1\nrate = 40\ntime_limit_s = 5\nquiet_s = 0.5\n"
+FAULT = '[[faults]]\nkind = "kill"\ntarget = "{}"\nat_s = 1\nduration_s = {}\n'
+
+
+@pytest.fixture(autouse=True)
+def write_plans(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("SPLITBRAIN_STORE", "store")
+    execute_runs_here(monkeypatch)
+    Path("leader.toml").write_text(PLAN + FAULT.format("leader", 3))
+    Path("followers.toml").write_text(PLAN + FAULT.format("followers", 0.05))
+
+
+@pytest.mark.parametrize(("plan", "text"), [("leader", "1 kill; 1 failover"), ("followers", "1 kill; no failover")])
+def test_every_report_of_a_run_counts_its_failovers(plan, text, capsys):
+    assert main(["run", f"{plan}.toml"]) == 0
+    assert f"{text}\n" in capsys.readouterr().out
+    main(["show", "--format", "markdown"])
+    assert text in capsys.readouterr().out
+    for name in ("report.html", "junit.xml"):
+        assert text in Path("store/latest", name).read_text()
+
+
+def test_a_single_node_has_no_count_of_failovers(capsys):
+    main(["run", "leader.toml", "--nodes", "1"])
+    assert "1 kill\n" in capsys.readouterr().out
