@@ -13,7 +13,7 @@ from splitbrain.archive.completeness import NightlyProblem
 from splitbrain.archive.record import Record
 from splitbrain.archive.triage import STATES, Triage, TriagedFinding
 from splitbrain.base.plugin_files import add_to_command
-from splitbrain.base.words import format_abridged, format_count, join_words
+from splitbrain.base.words import format_abridged, format_count, format_failovers, join_words
 from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.reports.counterexample import Counterexample
 from splitbrain.reports.text import format_others, lower_first, sanitize
@@ -72,6 +72,19 @@ def count_failed_runs(records: Iterable[Record]) -> int:
     return total
 
 
+def count_failovers(records: Iterable[Record]) -> int | None:
+    """Add up the failovers of these runs; None if none has a count."""
+    counts = [record.failovers for record in records if record.failovers is not None]
+    return sum(counts) if counts else None
+
+
+def list_caveats(records: Sequence[Record]) -> list[str]:
+    """Return a sentence for each caveat of the valid runs: "In 2/3 runs, no failover was tested."."""
+    counts = Counter(caveat for record in records for caveat in record.caveats)
+    runs = sum(record.runs for record in records)
+    return [sanitize(f"In {count}/{runs} runs, {caveat}.") for caveat, count in counts.items()]
+
+
 def find_longest_outage_s(records: Iterable[Record]) -> float | None:
     """Return the longest time without service in any of these runs; None if none measured it."""
     return max((record.unavailable_s for record in records if record.unavailable_s is not None), default=None)
@@ -90,6 +103,23 @@ class NightlyCombination:
     def label(self) -> str:
         """What reports call the configuration."""
         return next((record.name for record in self.records if record.name), self.configuration)
+
+    @property
+    def description(self) -> str:
+        return describe_configuration(self.example)
+
+    @property
+    def example(self) -> Record:
+        """A run with a finding, or else the first."""
+        return next((record for record in self.records if record.findings), self.records[0])
+
+    @property
+    def tested(self) -> str:
+        """Text such as "3 runs, 4 failovers. In 1/3 runs, no failover was tested."."""
+        counts = format_count(sum(record.runs for record in self.records), "run")
+        if failovers := format_failovers(count_failovers(self.records)):
+            counts += f", {failovers}"
+        return " ".join([f"{counts}.", *list_caveats(self.records)])
 
     @property
     def failed(self) -> int:
@@ -229,7 +259,7 @@ class NightlySummary:
 
     def list_gaps(self) -> list[str]:
         """List the coverage gaps that have no separate entry."""
-        gaps = []
+        gaps = list_caveats(self.records)
         hunts = [record.caveat for record in self.records if record.caveat]
         if len(hunts) == 1:
             gaps.append(f"A hunt {hunts[0]}.")

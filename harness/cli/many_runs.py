@@ -7,9 +7,10 @@ import sys
 from collections.abc import Sequence
 from typing import Any, Final
 
+from splitbrain.archive.record import Record
 from splitbrain.archive.store import Run, default_store
 from splitbrain.base.output import escape_line
-from splitbrain.base.words import format_count
+from splitbrain.base.words import format_count, format_failovers
 from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.nightly.campaign import (
     ConfigurationProgress,
@@ -30,6 +31,7 @@ from splitbrain.harness.campaigns.tally import (
     pick_most_urgent,
 )
 from splitbrain.interfaces.arguments import print_json
+from splitbrain.reports.nightly import count_failovers, list_caveats
 
 STATES: Final = {
     AS_EXPECTED_CODE: "as expected",
@@ -57,6 +59,7 @@ class ManyRuns:
         self._has_headings = len(configurations) > 1
         self._last_configuration: int | None = None
         self._rows: list[dict[str, Any]] = []
+        self._records: list[Record] = []
 
     def run(self, earlier_code: int = AS_EXPECTED_CODE) -> tuple[CampaignResult, int]:
         """Execute and print the runs. The caller then passes the exit code to the result's `finish`.
@@ -80,6 +83,8 @@ class ManyRuns:
         assert run is not None, "a nightly run keeps every run"
         self.made.append(run)
         record = result.record
+        if record:
+            self._records.append(record)
         if self._args.json:
             self._rows.append(
                 {
@@ -87,6 +92,8 @@ class ManyRuns:
                     "seed": planned_run.plan.seed,
                     "outcome": result.outcome,
                     "reason": result.reason,
+                    "failovers": record.failovers if record else None,
+                    "caveats": record.caveats if record else (),
                     "run": str(run.path),
                 }
             )
@@ -97,13 +104,18 @@ class ManyRuns:
         _print(f"seed {planned_run.plan.seed:<8} {result.outcome:<14} {run.path}")
         if result.outcome == "violation" and record:
             _print(f"{'':14}{record.headline}{_describe_allowance(planned_run, result)}")
+        elif record and record.caveats:
+            _print(f"{'':14}{record.headline}")
         if result.reason:
             _print(f"{'':14}{result.reason}")
 
     def _print_totals(self, result: CampaignResult) -> None:
         total = result.total
         _print("")
-        _print(f"{format_count(total.runs, 'run')}: {total.format_outcomes()}.")
+        counts = filter(None, (total.format_outcomes(), format_failovers(count_failovers(self._records))))
+        _print(f"{format_count(total.runs, 'run')}: {'; '.join(counts)}.")
+        for caveat in list_caveats(self._records):
+            _print(caveat)
         if not self._has_headings:  # different configurations have no common rate
             _print(total.describe_rate())
             return

@@ -95,6 +95,8 @@ def make_record(run: Run, plan: Plan, result: Result, counterexample: Counterexa
         outcome=result.outcome,
         headline=counterexample.headline,
         reason=why_undecided,
+        caveats=result.caveats,
+        failovers=result.failovers,
         findings=tuple(_list_findings(result)),
         symptoms=tuple(symptom.kind.name for symptom in result.symptoms),
         seed=plan.seed,

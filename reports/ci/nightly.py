@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Final
 from urllib.parse import quote
@@ -19,7 +19,7 @@ _ROWS_MAX: Final = 200
 
 
 def render_nightly_markdown(summary: NightlySummary) -> str:
-    """Render the verdict, links to the HTML reports, each problem, and a table with one row per bug."""
+    """Render the verdict, links to the HTML reports, each problem, and tables of the bugs and configurations."""
     lead = " ".join([f"{summary.describe_tested()}.", *summary.list_gaps()])
     lines = [f"## {summary.verdict}: {escape_markdown(summary.headline)}", "", escape_markdown(lead), ""]
     if summary.url:
@@ -30,13 +30,19 @@ def render_nightly_markdown(summary: NightlySummary) -> str:
             text = f"{sanitize(problem.clause)}. {sanitize(problem.detail, DETAIL_MAX)}"
             lines.append(f"- {escape_markdown(text)}")
         lines.append("")
-    rows = list(_list_rows(summary))
-    if rows:
-        lines += ["| state | finding | configuration | reproduce | run |", "| --- | --- | --- | --- | --- |"]
-        lines += [f"| {' | '.join(row)} |" for row in rows[:_ROWS_MAX]]
+    lines += _render_table(("state", "finding", "configuration", "reproduce", "run"), list(_list_rows(summary)))
+    tested = [map(escape_markdown, (each.result, each.description, each.tested)) for each in summary.combinations()]
+    lines += _render_table(("result", "configuration", "tested"), tested)
+    return "\n".join(lines)
+
+
+def _render_table(head: Sequence[str], rows: Sequence[Iterable[str]]) -> list[str]:
+    if not rows:
+        return []
+    lines = [f"| {' | '.join(row)} |" for row in (head, ["---"] * len(head), *rows[:_ROWS_MAX])]
     if len(rows) > _ROWS_MAX:
         lines += ["", f"and {len(rows) - _ROWS_MAX} more"]
-    return "\n".join(lines) + "\n"
+    return [*lines, ""]
 
 
 def _list_rows(summary: NightlySummary) -> Iterator[tuple[str, ...]]:
@@ -145,6 +151,7 @@ def _add_case(
         error.text = sanitize(crash.run)
     elif entries:
         _add_entries(case, summary, entries)
+    ElementTree.SubElement(case, "system-out").text = combination.tested
 
 
 def _add_entries(case: ElementTree.Element, summary: NightlySummary, entries: Sequence[NightlyEntry]) -> None:

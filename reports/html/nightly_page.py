@@ -16,7 +16,6 @@ from splitbrain.reports.nightly import (
     NightlyCombination,
     NightlyEntry,
     NightlySummary,
-    describe_configuration,
     find_longest_outage_s,
 )
 from splitbrain.reports.text import SENTENCE_LIMIT, sanitize
@@ -80,13 +79,13 @@ def _describe_combination(combination: NightlyCombination) -> dict[str, Any]:
     decided = sum(record.decided for record in combination.records)
     runs = max(decided, combination.failed)  # a run that lacks coverage can fail without counting as decided
     outage_s = find_longest_outage_s(combination.records)
-    example = next((record for record in combination.records if record.findings), combination.records[0])
     return {
-        "configuration": describe_configuration(example),
+        "configuration": combination.description,
+        "tested": combination.tested,
         "result": combination.result.capitalize(),
         "state": combination.state,
         "failed": combination.failed,
         "runs": runs,
         "out": "" if outage_s is None else f"{outage_s:.2f} s",
-        "link": link_to_run(example),
+        "link": link_to_run(combination.example),
     }

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from splitbrain.base import plugin_files
-from splitbrain.base.words import format_count
+from splitbrain.base.words import format_count, format_failovers
 from splitbrain.reports.terminal.console import make_console
 from splitbrain.reports.terminal.report import WIDEST
 from splitbrain.reports.text import sanitize
@@ -31,7 +31,8 @@ def format_summary(report: HuntReport, *, details: bool = False, command: str = 
     if report.outcome == "valid":
         headline += f", seed {report.seed}, {report.seconds:,.0f} s"
     lines = ["", *wrap(f"{VERDICTS[report.outcome]}  ", headline)]
-    if details or report.outcome != "valid" or report.decided < report.runs:
+    shows_effort = details or report.outcome != "valid" or report.decided < report.runs
+    if shows_effort:
         lines += _wrap_all("hunt", [f"{report.title}, seed {report.seed}, {report.describe_effort()}"])
     if details or not report.is_complete or report.outcome in ("untested", "harness"):
         lines += _wrap_all("stopped", [report.ending])
@@ -46,7 +47,8 @@ def format_summary(report: HuntReport, *, details: bool = False, command: str = 
             lines.append(format_row("logs", problem.run))
     has_coverage = report.decided and not report.ended_at_finding
     if has_coverage:
-        lines += _wrap_all("covered", [report.describe_coverage()])
+        failovers = "" if shows_effort else format_failovers(report.failovers)
+        lines += _wrap_all("covered", ["; ".join(filter(None, (report.describe_coverage(), failovers)))])
     if details:
         lines += _wrap_all("not tested", report.describe_gaps())
         lines += _wrap_all("observed", report.learned)

@@ -29,6 +29,7 @@ def format_nightly_summary(summary: NightlySummary) -> str:
             rows += [("error", sanitize(crash.reason)), ("", describe_configuration(crash))]
             rows.append(("logs", sanitize(str(Path(summary.store, crash.run)))))
     rows.append(("tested", summary.describe_tested()))
+    rows += [("", f"{combination.description}: {combination.tested}") for combination in summary.combinations()]
     for position, gap in enumerate(summary.list_gaps()):
         rows.append(("" if position else "not tested", gap))
     lines = [f"{summary.verdict} {SYMBOLS[summary.verdict]}  {summary.headline}", *(format_row(*row) for row in rows)]

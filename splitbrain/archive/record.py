@@ -106,6 +106,7 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         headline: The result in one sentence.
         reason: Why the run has no verdict, if so.
         caveat: The partial coverage of a hunt without a finding: "covered 4/33 fault scenarios"; else "".
+        caveats, failovers: As in `Result`.
         findings: The anomaly types, the most serious first.
         symptoms: The names of further anomaly types, which follow from the findings.
         runs: How many runs this stands for.
@@ -133,6 +134,8 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     headline: str = ""
     reason: str = ""
     caveat: str = ""
+    caveats: tuple[str, ...] = ()
+    failovers: int | None = None
     findings: tuple[RecordedAnomaly, ...] = ()
     symptoms: tuple[str, ...] = ()
     seed: int | None = None

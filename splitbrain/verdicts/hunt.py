@@ -9,7 +9,7 @@ from typing import Final, Literal
 
 import msgspec
 
-from splitbrain.base.words import format_count, format_number
+from splitbrain.base.words import format_count, format_failovers, format_number
 from splitbrain.verdicts.verdict import FAILED, are_enough_decided, name_finding
 
 NOT_GUARANTEED: Final = "not guaranteed"
@@ -153,6 +153,7 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
             covered by an exemption counts as "not guaranteed". A run without a finding whose cluster did not serve
             again after its faults counts as "not recovered".
         operations, faults: Client operations, and faults that took effect, in all runs.
+        failovers: The sum of `Result.failovers`; None if no run has a count.
         first_finding_s: The `found_s` of the first finding; None without one.
         learned: The hunt's measurements of the system, as sentences.
         columns, rows: The coverage grid.
@@ -183,6 +184,7 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
     outcomes: dict[str, int]
     operations: int
     faults: int
+    failovers: int | None = None
     first_finding_s: float | None
     findings: tuple[HuntFinding, ...]
     learned: tuple[str, ...]
@@ -276,6 +278,8 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
         if not self.runs:
             return runs
         work = f"{format_count(self.operations, 'operation')}, {format_count(self.faults, 'fault')}"
+        if self.failovers is not None:
+            work += f", {format_failovers(self.failovers)}"
         return f"{runs} ({outcomes}): {work}"
 
     def describe_time_use(self) -> list[str]:

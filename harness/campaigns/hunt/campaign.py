@@ -189,6 +189,7 @@ class Hunt(Campaign):
         self._consecutive_failures = 0
         self._operations = 0
         self._faults = 0
+        self._failovers: int | None = None
         self._repeated = 0
         self._time_use: defaultdict[str, float] = defaultdict(float)
         self._problems: dict[Problem, HuntProblem] = {}
@@ -365,6 +366,8 @@ class Hunt(Campaign):
         self._outcomes[outcome] += 1
         self._operations += facts.operations
         self._faults += facts.faults
+        if facts.failovers is not None:
+            self._failovers = (self._failovers or 0) + facts.failovers
         if planned_run.checks_determinism:
             self._repeated += 1
         if result.outcome in FAILED:
@@ -527,6 +530,7 @@ class Hunt(Campaign):
             outcomes=dict(sorted(self._outcomes.items())),
             operations=self._operations,
             faults=self._faults,
+            failovers=self._failovers,
             first_finding_s=findings[0].found_s if findings else None,
             findings=findings,
             learned=tuple(lessons),

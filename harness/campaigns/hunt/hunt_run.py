@@ -156,6 +156,7 @@ class HuntRunFacts:
         has_served: Whether any operation succeeded.
         rejects_size: Whether no operation succeeded with a number of nodes that the hunt had chosen.
         operations, faults: How many operations clients sent, and how many faults count (`count_faults`).
+        failovers: As in `Result`.
         restart_s: As in `Costs`; 0 without a crash.
         profile, file_operations: Its measurements of the system.
         supported: The `f` values that the clients understand; None if they have not declared any.
@@ -179,6 +180,7 @@ class HuntRunFacts:
     has_served: bool = False
     rejects_size: bool = False
     operations: int = 0
+    failovers: int | None = None
     faults: int = 0
     restart_s: float = 0.0
     profile: Profile = field(default_factory=Profile)
@@ -291,6 +293,7 @@ class HuntRun(PlannedRun[HuntRunFacts]):
             warnings={gap.rule: gap.detail for gap in finished.result.gaps if gap.is_warning},
             has_served=finished.result.counts.ok > 0,
             operations=finished.result.counts.operations,
+            failovers=finished.result.failovers,
             faults=count_faults(events),
             restart_s=_measure_restart_s(events),
             profile=learn_profile(events),

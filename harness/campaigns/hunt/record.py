@@ -50,6 +50,7 @@ def build_hunt_record(directory: Run, plan: Plan, report: HuntReport, *, nightly
         findings=tuple(findings),
         reason=_explain(report, failed_runs),
         caveat=caveat,
+        failovers=report.failovers,
         seed=plan.seed,
         runs=report.runs,
         decided=0 if report.outcome == "untested" else report.decided,  # so that it resolves no earlier finding

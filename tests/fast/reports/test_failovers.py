@@ -1,5 +1,6 @@
 """Every summary gives the number of failovers, and the caveats of valid runs."""
 
+import re
 from pathlib import Path
 
 import pytest
@@ -33,3 +34,25 @@ def test_every_report_of_a_run_counts_its_failovers(plan, text, capsys):
 def test_a_single_node_has_no_count_of_failovers(capsys):
     main(["run", "leader.toml", "--nodes", "1"])
     assert "1 kill\n" in capsys.readouterr().out
+
+
+def test_many_runs_add_up_their_failovers_and_keep_their_caveats(capsys):
+    main(["run", "leader.toml", "--runs", "2"])
+    assert "2 runs: 2 valid; 2 failovers." in capsys.readouterr().out
+    main(["run", "followers.toml", "--runs", "1"])
+    assert "1 valid; no failover.\nIn 1/1 runs, no failover was tested." in capsys.readouterr().out
+
+
+def test_a_nightly_run_gives_the_failovers_and_caveats_of_valid_configurations(capsys):
+    Path("nightly.toml").write_text('configurations = [{ plan = "leader.toml" }, { plan = "followers.toml" }]')
+    assert main(["nightly", "nightly.toml"]) == 0
+    files = [Path(f"store/nights/latest.{suffix}").read_text() for suffix in ("html", "md", "xml")]
+    for text in (capsys.readouterr().out, *files):
+        assert "1 run, 1 failover." in text
+        assert "1 run, no failover. In 1/1 runs, no failover was tested." in text
+
+
+def test_a_hunt_counts_its_failovers(capsys):
+    main(["hunt", "leader.toml", "--runs", "2", "-w", "register"])
+    for text in (capsys.readouterr().out, Path("store/hunt/latest/hunt.html").read_text()):
+        assert re.search(r"\d\s+failover", text)
