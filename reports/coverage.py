@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from splitbrain.base.words import join_words
 from splitbrain.history.circumstances import ELECTING, FOLLOWER, LEADER
 from splitbrain.plan.plan import Service
-from splitbrain.reports.text import LABEL_LIMIT, NOTE_LIMIT, SENTENCE_LIMIT, sanitize
+from splitbrain.reports.text import LABEL_LIMIT, NOTE_LIMIT, SENTENCE_LIMIT, TEXT_LIMIT, sanitize
 from splitbrain.verdicts.fault_facts import FaultFacts, find_facts, name_fault
 from splitbrain.verdicts.result import UNCHANGED_LEADER, GuaranteeRow, Result
 
@@ -40,7 +40,7 @@ def list_guarantee_rows(result: Result) -> tuple[GuaranteeRow, ...]:
             guarantee=sanitize(row.guarantee, LABEL_LIMIT),
             detail=sanitize(row.detail, SENTENCE_LIMIT),
             checker=sanitize(row.checker, LABEL_LIMIT),
-            advice=sanitize(row.advice, SENTENCE_LIMIT),
+            advice=sanitize(row.advice, TEXT_LIMIT),
         )
         for row in result.guarantees
     )

@@ -16,7 +16,7 @@ from splitbrain.base.plugin_files import add_to_command
 from splitbrain.base.words import format_abridged, format_count, format_failovers, join_words
 from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.reports.counterexample import Counterexample
-from splitbrain.reports.text import format_others, lower_first, sanitize
+from splitbrain.reports.text import TEXT_LIMIT, format_others, lower_first, sanitize
 from splitbrain.verdicts.fault_facts import name_fault
 from splitbrain.verdicts.verdict import FAILED
 
@@ -191,7 +191,7 @@ class NightlyEntry:
     def why(self) -> str:
         """Why it is expected, known or untested; "" otherwise."""
         reasons = dict.fromkeys(finding.why for finding in self.findings if finding.why)
-        return sanitize("; ".join(reasons))
+        return sanitize("; ".join(reasons), TEXT_LIMIT)
 
 
 @dataclass(frozen=True)

@@ -11,6 +11,7 @@ from splitbrain.base.words import format_count, format_failovers, format_number
 from splitbrain.reports.text import (
     LABEL_LIMIT,
     SENTENCE_LIMIT,
+    TEXT_LIMIT,
     TITLE_LIMIT,
     WORD_LIMIT,
     format_duration,
@@ -147,7 +148,7 @@ def list_shown_verdicts(result: Result) -> list[Verdict]:
 def summarize_verdict(verdict: Verdict) -> str:
     """Return the checker's summary, its definition and what was not verified; or why it is inconclusive."""
     if verdict.answer == "unknown" and verdict.reason:
-        return sanitize(verdict.reason, SENTENCE_LIMIT)
+        return sanitize(verdict.reason, TEXT_LIMIT)
     summary = sanitize(verdict.summary or verdict.reason, SENTENCE_LIMIT)
     if verdict.definition and verdict.definition not in summary:
         summary += f" The check assumes {sanitize(verdict.definition, SENTENCE_LIMIT)}."

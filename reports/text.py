@@ -1,8 +1,8 @@
 """Formats values, times and names the same way for all reports.
 
 The system under test controls these values. So all text from this module is *sanitized*: control characters, terminal
-escapes and direction marks are escaped as in JSON (`base.output`). Long text is truncated, with its full length
-noted. The limits that callers pass are generous bounds for ordinary text; they only keep hostile text from flooding a
+escapes and direction marks are escaped as in JSON (`base.output`). Long text is shortened.
+The limits that callers pass are generous bounds for ordinary text; they only keep hostile text from flooding a
 report.
 
 >>> format_duration(5_200_000)
@@ -18,7 +18,7 @@ from typing import Any, Final
 import msgspec
 
 from splitbrain.base.output import escape_line
-from splitbrain.base.words import format_count, format_number
+from splitbrain.base.words import format_count, format_number, shorten_message
 
 # Limits for `sanitize`, in characters, by the kind of text.
 WORD_LIMIT: Final = 24
@@ -29,6 +29,7 @@ NOTE_LIMIT: Final = 400
 SENTENCE_LIMIT: Final = 600
 PARAGRAPH_LIMIT: Final = 1000
 TEXT_LIMIT: Final = 2000
+"""Also for errors, reasons and advice, which may have a line to copy."""
 
 _ASCII: Final = str.maketrans(
     {"→": "->", "—": "-", "–": "-", "−": "-", "…": "~", "←": "<-", "µ": "u", "·": "-", "×": "x", "⋯": "~"}
@@ -38,7 +39,12 @@ _UNITS: Final = ((_SECOND_NS, "s"), (1_000_000, "ms"), (1_000, "µs"), (1, "ns")
 
 
 def sanitize(text: str, limit: int = 300) -> str:
-    """Escape control characters, and truncate the text at `limit` characters."""
+    """Escape control characters, and shorten the text to `limit` characters.
+
+    A name or a value loses its end. Sentences, whose limits begin at `TITLE_LIMIT`, lose their middle.
+    """
+    if limit >= TITLE_LIMIT:
+        return escape_line(shorten_message(text, limit))
     short = escape_line(text[:limit])
     if len(text) <= limit:
         return short

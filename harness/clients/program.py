@@ -22,6 +22,7 @@ import msgspec
 
 from splitbrain.base import commands
 from splitbrain.base.redaction import redact, redact_report
+from splitbrain.base.words import shorten_message
 from splitbrain.history.op import Op, Version
 from splitbrain.history.recorder import redact_error
 from splitbrain.history.repeated_names import find_repeated_name
@@ -215,7 +216,7 @@ class ClientProgram(asyncio.SubprocessProtocol):
                 raise ValueError(f"it has the field {name!r} twice")
             self._response.set_result(msgspec.convert(fields, ProgramResponse))
         except (msgspec.MsgspecError, ValueError, RecursionError) as error:
-            self._stray_line = f"({str(error)[:QUOTE_MAX]}) {_decode(line)[:QUOTE_MAX]}"
+            self._stray_line = f"({shorten_message(str(error), QUOTE_MAX)}) {_decode(line)[:QUOTE_MAX]}"
             if not self._has_logged_stray_line:
                 LOG.warning("Skipping lines on stdout that are not responses. The first: %s", self._stray_line)
             self._has_logged_stray_line = True
@@ -255,7 +256,7 @@ def complete(op: Op, response: ProgramResponse, home: str) -> Op:
     completion = op.ok(value, version=response.version, node=redact_report(response.node) if response.node else home)
     error = None
     if response.type != "ok":
-        error = redact_error(response.error or response.type)[:QUOTE_MAX]
+        error = shorten_message(redact_error(response.error or response.type), QUOTE_MAX)
     return msgspec.structs.replace(
         completion, type=response.type, error=error, token=response.token, applied=response.applied
     )

@@ -27,6 +27,7 @@ from splitbrain.base import output, passwords, redaction, registry, shutdown
 from splitbrain.base.blocking_calls import call
 from splitbrain.base.errors import InfrastructureError, PlanError, SetupError, UndoError, suggest_name
 from splitbrain.base.undo_log import MANUAL, Change, UndoEntry, fingerprint_variables, undo_leftovers
+from splitbrain.base.words import shorten_message
 from splitbrain.harness.clients.choices import insert_values
 from splitbrain.harness.clients.programs import CLIENT, format_address
 from splitbrain.harness.clients.url_tls import (
@@ -491,7 +492,7 @@ def _remove_data_of_earlier_runs(own: UndoEntry) -> None:
 
 def _describe(error: Exception) -> str:
     text = " ".join(redaction.redact(str(error)).split()).rstrip(".")
-    return f"{type(error).__name__}: {text}"[:400] if text else type(error).__name__
+    return shorten_message(f"{type(error).__name__}: {text}", 400) if text else type(error).__name__
 
 
 def find_url_clients(options: Mapping[str, Setting]) -> UrlClients | None:

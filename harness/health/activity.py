@@ -15,7 +15,7 @@ from typing import Any, Final
 
 import numpy as np
 
-from splitbrain.base.words import format_count
+from splitbrain.base.words import format_count, shorten_message
 from splitbrain.checkers import models
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.history import Header, History, Operations
@@ -30,7 +30,7 @@ REPLICA_READS: Final = ("follower", "replica", "session", "bounded")
 _READING: Final = frozenset({*READS, "txn"})
 _WRITING: Final = frozenset({*WRITES, "txn"})
 ERRORS_QUOTED: Final = 3
-ERROR_LENGTH_MAX: Final = 100
+ERROR_LENGTH_MAX: Final = 300
 FIX_ERRORS: Final = "If the errors are unexpected, fix the client or the setup."
 
 
@@ -157,7 +157,7 @@ def find_most_common(errors: Counter[str]) -> tuple[ErrorCount, ...]:
             shortened[Reason.MALFORMED.value] += count
         elif find_reason(error) is not Reason.MISMATCH:
             one_line = " ".join(error.split())
-            shortened[one_line[:ERROR_LENGTH_MAX]] += count
+            shortened[shorten_message(one_line, ERROR_LENGTH_MAX)] += count
     return tuple(ErrorCount(error=error, count=count) for error, count in shortened.most_common(ERRORS_QUOTED))
 
 

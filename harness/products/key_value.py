@@ -27,6 +27,7 @@ import msgspec
 
 from splitbrain.base.blocking_calls import call
 from splitbrain.base.clock import sleep_s
+from splitbrain.base.words import shorten_message
 from splitbrain.history.op import Op, Version
 from splitbrain.history.reasons import Reason
 from splitbrain.history.scans import SCANS, WRITES, select_rows
@@ -159,7 +160,7 @@ class KeyValueClient:
     def _describe(self, error: Exception) -> str:
         if isinstance(error, TimeoutError):
             return Reason.TIMEOUT
-        message = f"{type(error).__name__}: {error}"[:ERROR_MAX]
+        message = shorten_message(f"{type(error).__name__}: {error}", ERROR_MAX)
         cause = error.__cause__ if isinstance(error, Refused) else None
         reason = self._product.classify_error(cause or error)
         return reason.with_message(message) if reason else message

@@ -171,7 +171,7 @@ def _add_checker_case(
     elif verdict.answer == "invalid":
         _add_failure(case, verdict, counterexample)
     elif verdict.answer == "unknown":
-        message = sanitize(summary or "undecided")
+        message = sanitize(summary or "undecided", TEXT_LIMIT)
         # After a violation, coverage gaps are usually its consequence: a cluster that is down serves no final reads.
         if verdict.role == "advisory" or (verdict.role == "coverage" and result.outcome == "violation"):
             ElementTree.SubElement(case, "skipped", message=message)

@@ -13,7 +13,7 @@ from splitbrain.reports.ci.junit_xml import add_outcome_counts, serialize_suite
 from splitbrain.reports.ci.markdown import escape_markdown
 from splitbrain.reports.nightly import DETAIL_MAX, SEEN, NightlyCombination, NightlyEntry, NightlySummary
 from splitbrain.reports.terminal.report import format_counterexample
-from splitbrain.reports.text import format_json, sanitize
+from splitbrain.reports.text import TEXT_LIMIT, format_json, sanitize
 
 _ROWS_MAX: Final = 200
 
@@ -147,7 +147,7 @@ def _add_case(
     )
     if combination.crashed and combination.state not in URGENT:
         crash = combination.crashed[0]
-        error = ElementTree.SubElement(case, "error", message=sanitize(crash.reason), type=crash.outcome)
+        error = ElementTree.SubElement(case, "error", message=sanitize(crash.reason, TEXT_LIMIT), type=crash.outcome)
         error.text = sanitize(crash.run)
     elif entries:
         _add_entries(case, summary, entries)

@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from splitbrain.base.words import join_words
+from splitbrain.base.words import join_words, shorten_message
 from splitbrain.history import Operations
 from splitbrain.history.op import Version, process_name
 from splitbrain.history.operations import FAIL, NEVER
@@ -144,7 +144,7 @@ def _read_error(operations: Operations, row: int) -> str:
         error = operations.events[operations.completion.item(row)].error
     else:
         error = operations.errors[operations.error.item(row)]
-    return sanitize(str(error), ERROR_MAX) if error else ""
+    return sanitize(shorten_message(str(error), ERROR_MAX)) if error else ""
 
 
 def _none_if_negative(number: int) -> int | None:

@@ -41,7 +41,7 @@ from splitbrain.reports.counterexample.structure import (
 )
 from splitbrain.reports.counterexample.supporting_operations import add_supporting_operations
 from splitbrain.reports.counterexample.symptoms import regroup
-from splitbrain.reports.text import LABEL_LIMIT, PARAGRAPH_LIMIT, SENTENCE_LIMIT, TITLE_LIMIT, sanitize
+from splitbrain.reports.text import LABEL_LIMIT, PARAGRAPH_LIMIT, SENTENCE_LIMIT, TEXT_LIMIT, TITLE_LIMIT, sanitize
 from splitbrain.verdicts.anomalies import find_kind, list_anomalies, merge_symptoms
 from splitbrain.verdicts.result import Finding, Result
 from splitbrain.verdicts.verdict import Anomaly, AnomalyKind
@@ -98,7 +98,7 @@ def explain_findings(result: Result, sources: CounterexampleSources, nodes: Mapp
         example = relations.example
         shown = {step.fault for step in counterexample.moments}
         is_posix_only = any(fault.posix_only for fault in result.faults if fault.fault in shown)
-    advice = [sanitize(verdict.advice) for verdict in result.verdicts if verdict.answer == "invalid" and verdict.advice]
+    advice = [sanitize(each.advice, TEXT_LIMIT) for each in result.verdicts if each.answer == "invalid" and each.advice]
     return replace(
         counterexample,
         headline=f"Unclear: {counterexample.headline}" if groups[0].name in unclear else counterexample.headline,

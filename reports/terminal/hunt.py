@@ -11,12 +11,11 @@ from splitbrain.base import plugin_files
 from splitbrain.base.words import format_count, format_failovers
 from splitbrain.reports.terminal.console import make_console
 from splitbrain.reports.terminal.report import WIDEST
-from splitbrain.reports.text import sanitize
+from splitbrain.reports.text import TEXT_LIMIT, sanitize
 from splitbrain.verdicts.hunt import HuntFinding, HuntReport, name_anomalies
 
 NARROWEST: Final = 40
 LABEL_WIDTH: Final = 11
-TEXT_MAX: Final = 1000
 VERDICTS: Final = {"valid": "VALID ✓", "violation": "VIOLATION ✗", "untested": "UNTESTED ?", "harness": "FAILED !"}
 
 
@@ -66,7 +65,7 @@ def wrap(lead: str, text: str) -> list[str]:
     width = max(NARROWEST, min(make_console().width, WIDEST))
     indent = " " * len(lead)
     return textwrap.wrap(
-        sanitize(text, TEXT_MAX),
+        sanitize(text, TEXT_LIMIT),
         width,
         initial_indent=lead,
         subsequent_indent=indent,

@@ -7,7 +7,7 @@ from typing import Final
 
 from splitbrain.reports.nightly import DETAIL_MAX, NightlySummary, describe_configuration
 from splitbrain.reports.terminal.hunt import format_row
-from splitbrain.reports.text import sanitize
+from splitbrain.reports.text import TEXT_LIMIT, sanitize
 
 SYMBOLS: Final = {"FAILED": "✗", "INCOMPLETE": "?", "PASSED": "✓"}
 
@@ -26,7 +26,7 @@ def format_nightly_summary(summary: NightlySummary) -> str:
     for combination in summary.combinations():
         if combination.result == "error":
             crash = combination.crashed[0]
-            rows += [("error", sanitize(crash.reason)), ("", describe_configuration(crash))]
+            rows += [("error", sanitize(crash.reason, TEXT_LIMIT)), ("", describe_configuration(crash))]
             rows.append(("logs", sanitize(str(Path(summary.store, crash.run)))))
     rows.append(("tested", summary.describe_tested()))
     rows += [("", f"{combination.description}: {combination.tested}") for combination in summary.combinations()]

@@ -8,7 +8,7 @@
      1  11.83 s  A partition isolates n2, the leader, from the other four.
      ...
 
-The guarantees, the faults, the anomaly counts and what was not tested are never truncated, at any width. The report
+The guarantees, the faults, the anomaly counts, errors, advice and what was not tested are the same at any width. It
 needs no colour, and falls back to ASCII on a terminal without Unicode. `--format details` adds every checker's summary,
 the run's coverage, a timeline of the whole run, and staleness.
 """
@@ -61,6 +61,7 @@ from splitbrain.reports.text import (
     LABEL_LIMIT,
     PARAGRAPH_LIMIT,
     SENTENCE_LIMIT,
+    TEXT_LIMIT,
     format_name,
     format_time,
     sanitize,
@@ -189,7 +190,7 @@ class _LineWrapper:
         lines[0].stylize("dim", 0, INDENT)
         return lines
 
-    def label_list(self, label: str, texts: Iterable[str], *, max_lines: int) -> list[Text]:
+    def label_list(self, label: str, texts: Iterable[str], *, max_lines: int | None) -> list[Text]:
         """Start each text on a new line. Only the first gets the label."""
         lines = []
         for text in texts:
@@ -261,7 +262,7 @@ def _format_cause(counterexample: Counterexample, wrapper: _LineWrapper) -> list
     if counterexample.damage_note:
         lines += wrapper.label("disk", counterexample.damage_note, max_lines=None)
     if counterexample.why is not None:
-        lines += wrapper.label("why", counterexample.why.text, max_lines=4)
+        lines += wrapper.label("why", counterexample.why.text, max_lines=None)
     lines += wrapper.label_list("tried", counterexample.tried, max_lines=2)
     return lines
 
@@ -327,7 +328,7 @@ class _ReportWriter:
         tail += _format_file_lines(counterexample, wrapper)
         tail += self._format_notes()
         if self._lacks_evidence():
-            advice = sanitize(" ".join(list_advice(self._result)), SENTENCE_LIMIT)
+            advice = sanitize(" ".join(list_advice(self._result)), TEXT_LIMIT)
             tail += wrapper.label("next", advice, "bold", max_lines=None) if advice else []
         if is_final:
             tail += self._format_commands()
@@ -336,7 +337,7 @@ class _ReportWriter:
             timeline = draw_counterexample(counterexample, wrapper.width, self._glyphs)
             body = [_format_steps(counterexample, wrapper), timeline]
         elif counterexample.groups and counterexample.summary:
-            body = [wrapper.wrap(" ", counterexample.summary)]
+            body = [wrapper.wrap(" ", counterexample.summary, max_lines=None)]
         else:
             return head + tail
         blocks = [block for block in (*body, tail) if block]
@@ -423,9 +424,7 @@ class _ReportWriter:
             details = " ".join(gap.detail for gap in result.gaps if not gap.is_tolerated)
             yield from self._format_reason(details)
             errors = [sanitize(str(error), PARAGRAPH_LIMIT) for error in result.errors]
-            for error in errors[:1]:  # the most common one
-                yield from label("errors", error, max_lines=None)
-            yield from self._wrapper.label_list("", errors[1:], max_lines=2)
+            yield from self._wrapper.label_list("errors", errors, max_lines=None)
             return
         if untested := summarize_untested(result):
             yield from label("not tested", untested, "yellow", max_lines=None)
@@ -438,12 +437,12 @@ class _ReportWriter:
 
     def _format_reason(self, reason: str) -> list[Text]:
         """Format the reason for the outcome, without the sentence that is already the headline."""
-        rest = sanitize(reason, PARAGRAPH_LIMIT).removeprefix(f"{self._counterexample.headline}.").strip()
+        rest = sanitize(reason, TEXT_LIMIT).removeprefix(f"{self._counterexample.headline}.").strip()
         if rest in ("", self._counterexample.headline):
             return []
         if any(row.is_missing and rest.startswith(row.advice) for row in self._result.guarantees):  # the row says why
             return self._wrapper.label("next", rest, "bold", max_lines=None)
-        return self._wrapper.label("why", rest, "yellow", max_lines=8)
+        return self._wrapper.label("why", rest, "yellow", max_lines=None)
 
     def _format_notes(self) -> Iterator[Text]:
         """List the caveats of the verdict."""
@@ -457,14 +456,14 @@ class _ReportWriter:
             if product := self._run.product():
                 yield from self._format_product(product)
             if failures := self._run.client_failures():
-                yield from label("clients", sanitize(failures, SENTENCE_LIMIT), "yellow", max_lines=8)
+                yield from label("clients", sanitize(failures, SENTENCE_LIMIT), "yellow", max_lines=None)
         is_explained = result.outcome == "untested" and self._counterexample.why is not None
         if not self._lacks_evidence() and not is_explained:
             yield from self._format_reason(result.reason)
         for note in result.notes:
-            yield from label("note", sanitize(note, SENTENCE_LIMIT), max_lines=4)
+            yield from label("note", sanitize(note, SENTENCE_LIMIT), max_lines=None)
         if result.truncated:
-            yield from label("note", sanitize(result.truncated), "yellow", max_lines=4)
+            yield from label("note", sanitize(result.truncated), "yellow", max_lines=None)
 
     def _format_product(self, product: Mapping[str, str]) -> Iterator[Text]:
         """Name the versions and images that were tested, and flag any unofficial image."""
@@ -484,7 +483,7 @@ class _ReportWriter:
         for field, subject in (("fall_back", "This"), ("upgrade_fall_back", "The second")):
             if field in product:
                 note = f"{subject} is an unofficial build, because {sanitize(product[field])}."
-                yield from label("image", note, "yellow", max_lines=3)
+                yield from label("image", note, "yellow", max_lines=None)
 
     # ── what to do next ──────────────────────────────────────────────────────────────────────────────────────────────
 

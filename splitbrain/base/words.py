@@ -48,6 +48,18 @@ def format_abridged(names: Sequence[str], limit: int) -> str:
     return text
 
 
+def shorten_message(text: str, limit: int) -> str:
+    """Shorten a message to `limit` characters by leaving out its middle. The cause or the advice usually comes last.
+
+    >>> shorten_message("connection to server at 10.0.0.1, port 5432 failed: too many clients", 35)
+    'connection to ser… too many clients'
+    """
+    if len(text) <= limit:
+        return text
+    tail = limit // 2
+    return f"{text[: limit - tail - 1]}…{text[len(text) - tail :]}"
+
+
 QUOTATION = r'"[^"]*"|`[^`]*`|(?:Last lines|Its log says): .*'
 """The ways in which our sentences quote a server."""
 

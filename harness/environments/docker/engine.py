@@ -32,6 +32,7 @@ from docker.utils import kwargs_from_env
 from requests.adapters import HTTPAdapter
 
 from splitbrain.base.errors import InfrastructureError
+from splitbrain.base.words import shorten_message
 
 TIMEOUT_S: Final = 60
 """Deadline for one response of the engine."""
@@ -239,7 +240,7 @@ def format_error(error: Exception) -> str:
     if isinstance(message, bytes):
         message = message.decode(errors="replace")
     one_line = " ".join(str(message).split())
-    return one_line[:MESSAGE_LENGTH_MAX].rstrip(".")
+    return shorten_message(one_line, MESSAGE_LENGTH_MAX).rstrip(".")
 
 
 def _try_socket(host: str) -> None:

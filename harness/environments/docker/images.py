@@ -26,6 +26,7 @@ from docker import DockerClient
 from docker.utils import parse_repository_tag
 
 from splitbrain.base.errors import InfrastructureError
+from splitbrain.base.words import shorten_message
 from splitbrain.harness.environments.archive import pack_files
 from splitbrain.harness.environments.docker.engine import format_error
 from splitbrain.harness.environments.linux import node_image
@@ -226,4 +227,4 @@ class BuildProgress:
 
 
 def _shorten(line: str, max_length: int = LINE_LENGTH_MAX) -> str:
-    return " ".join(line.split())[:max_length]
+    return shorten_message(" ".join(line.split()), max_length)

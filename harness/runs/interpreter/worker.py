@@ -15,6 +15,7 @@ from typing import Final, Protocol
 
 from splitbrain.base import plugin_files, system_files
 from splitbrain.base.errors import SplitbrainError
+from splitbrain.base.words import shorten_message
 from splitbrain.history.op import Op
 from splitbrain.history.reasons import Reason
 from splitbrain.interfaces.protocols import Client, Nemesis
@@ -89,7 +90,7 @@ class Worker:
                     description = f"{type(error).__name__}: {error}"
                     if place := plugin_files.locate_error(error):
                         description += f", in {place}"
-                    completion = op.info(description[:MAX_ERROR_CHARACTERS])
+                    completion = op.info(shorten_message(description, MAX_ERROR_CHARACTERS))
                     self._supervisor.problem(f"{op.f} raised {description}")
                     system_files.report_bug_in_file(error)
                 if not self.abandoned:
@@ -127,7 +128,9 @@ class ClientInvoker:
             try:
                 client = self._open_client(self._worker, op.process)
             except (OSError, SplitbrainError) as error:
-                return op.fail(Reason.CLIENT.with_message(error)[:MAX_ERROR_CHARACTERS])  # nothing was sent
+                return op.fail(
+                    shorten_message(Reason.CLIENT.with_message(error), MAX_ERROR_CHARACTERS)
+                )  # nothing was sent
             self._client = client
             self._process = op.process
         return await client.invoke(op)

@@ -157,3 +157,16 @@ def test_the_html_report_shows_a_combination_with_more_failed_than_decided_runs(
     valid = replace(make_record(2, "kill"), run="s/valid")
     page = render_nightly(summary(violation_without_coverage, another, valid)).decode()
     assert '<td class="num">2 of 2</td>' in page
+
+
+def render_all(nightly: NightlySummary) -> list[str]:
+    pages = [render_nightly(nightly).decode(), render_nightly_junit(nightly).decode()]
+    return [*pages, render_nightly_markdown(nightly), format_nightly_summary(nightly)]
+
+
+@pytest.mark.parametrize("sentences", [12, 1000])
+def test_advice_survives_a_long_reason(sentences: int) -> None:
+    advice = "Add this line: read: " + " and ".join(["body.data"] * 20)
+    record = replace(make_record(2, "kill", decided=0), reason="A response was rejected. " * sentences + advice)
+    for text in render_all(summary(record)):
+        assert advice in text

@@ -1,9 +1,11 @@
 """A run that tested nothing is not a pass."""
 
+from collections import Counter
+
 import pytest
 
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.harness.health.activity import Coverage
+from splitbrain.harness.health.activity import Coverage, find_most_common
 from splitbrain.harness.health.recorded_run import RecordedRun
 from splitbrain.harness.health.requirements import SUCCESSES_MIN, check_requirements
 from splitbrain.harness.runs.monitors.cpu_load import CpuLoadMonitor
@@ -542,3 +544,10 @@ def test_an_overloaded_machine_is_only_a_warning(busy, count):
     [rule] = CpuLoadMonitor.requirements["machine"].needs
     gaps = rule(RecordedRun(script.history(), Plan(), None))
     assert [(gap.is_tolerated, gap.is_warning) for gap in gaps] == count * [(True, True)]
+
+
+def test_a_long_error_keeps_its_cause() -> None:
+    error = "OperationalError: " + "connection to port 5432 failed: " * 20 + "too many clients already"
+    [common] = find_most_common(Counter([error]))
+    assert common.error.startswith("OperationalError")
+    assert common.error.endswith("too many clients already")
