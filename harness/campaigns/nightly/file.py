@@ -51,6 +51,7 @@ from splitbrain.plan.plan import NAME_MAX, Fields, merge_fields
 
 SEEDS_PER_NIGHTLY: Final = 1000
 """The seeds of two nightly runs are this far apart."""
+FILE_NAME_MAX: Final = 100
 SHORT_VALUE: Final = re.compile(r"[\w.,@:/-]{1,30}")
 """Default names leave out other values, such as commands and URLs."""
 
@@ -234,7 +235,7 @@ def _list_unusual(own: Fields, all_settings: Sequence[Fields]) -> list[str]:
 def _choose_name(plan: Plan, file: str, names: Sequence[str]) -> str:
     """Name a configuration after its plan and these settings: "valkey read=primary". Reports add the faults."""
     settings = {name: plan.options.get(name, getattr(plan, name, None)) for name in names if name != "seed"}
-    base = plan.name or Path(file).stem
+    base = plan.name or _name_file(Path(file))
     if not base:
         is_custom = plan.system == Plan().system and "client" in plan.options
         base = str(plan.options.get("image", "custom")) if is_custom else short_name(plan.system)
@@ -244,6 +245,12 @@ def _choose_name(plan: Plan, file: str, names: Sequence[str]) -> str:
             text = format_value(value)
             words += [f"{name}={text}"] if SHORT_VALUE.fullmatch(text) else []
     return textwrap.shorten(" ".join(words), NAME_MAX - len(" #1000"), placeholder=" …")
+
+
+def _name_file(file: Path) -> str:
+    """Name a plan file by its path in the nightly file: "patroni/weak"."""
+    directories = [] if file.is_absolute() else [part for part in file.parent.parts if part != ".."]
+    return "/".join([*directories, file.stem])[-FILE_NAME_MAX:]
 
 
 def _validate(expect: object, finds: object, plan: object) -> str:

@@ -170,3 +170,8 @@ def test_advice_survives_a_long_reason(sentences: int) -> None:
     record = replace(make_record(2, "kill", decided=0), reason="A response was rejected. " * sentences + advice)
     for text in render_all(summary(record)):
         assert advice in text
+
+
+def test_the_page_names_the_configuration_before_its_finding() -> None:
+    page = render_nightly(summary(replace(make_record(2, "kill", "lost-write"), name="patroni/weak"))).decode()
+    assert '<p class="configuration">patroni/weak, kill</p><h3>' in page

@@ -9,7 +9,13 @@ import pytest
 
 from splitbrain.base.errors import PlanError, UsageError
 from splitbrain.harness.campaigns.nightly.campaign import Nightly
-from splitbrain.harness.campaigns.nightly.file import SEEDS_PER_NIGHTLY, first_seed, read_nightly
+from splitbrain.harness.campaigns.nightly.file import (
+    SEEDS_PER_NIGHTLY,
+    NightlyFile,
+    first_seed,
+    list_configurations,
+    read_nightly,
+)
 from splitbrain.harness.campaigns.options import WHOLE, Shard
 from splitbrain.harness.cli import main
 from splitbrain.harness.cli.nightly import parse_configurations
@@ -132,3 +138,9 @@ def test_a_nightly_dry_run_rejects_invalid_input(
     (tmp_path / "nightly.toml").write_text(nightly)
     assert main(["nightly", str(tmp_path / "nightly.toml"), "--dry-run"]) == 254
     assert message in " ".join(capsys.readouterr().err.split())
+
+
+def test_configurations_are_named_by_their_directory():
+    nightly = NightlyFile(tuple({"plan": file} for file in ("patroni/weak.toml", "../vault/weak.toml", "weak.toml")))
+    names = [written.fields["name"] for written in list_configurations(nightly, 1, lambda _file: {})]
+    assert names == ["patroni/weak", "vault/weak", "weak"]
