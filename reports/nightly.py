@@ -252,7 +252,7 @@ class NightlySummary:
         text = format_count(sum(record.runs for record in self.records), "run")
         if not self.records:
             return text
-        systems = {f"{record.configuration.system} on {record.configuration.on}" for record in self.records}
+        systems = {f"{record.configuration.system_name} on {record.configuration.on}" for record in self.records}
         faults = {kind for record in self.records for kind in record.faults}
         fault_names = _list_names(sorted(faults), "type") or "none"
         return sanitize(f"{text} of {_list_names(sorted(systems), 'system')}; faults: {fault_names}")

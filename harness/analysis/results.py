@@ -10,7 +10,6 @@ import msgspec
 import numpy as np
 
 from splitbrain.base.output import escape_unencodable
-from splitbrain.base.system_files import short_name
 from splitbrain.base.words import format_count, join_words
 from splitbrain.harness.analysis.outcome import Decision, decide, format_guarantees
 from splitbrain.harness.analysis.rows import Scope, build_rows
@@ -23,6 +22,7 @@ from splitbrain.history.op import ENDED_EARLY, FINAL_READS, FINAL_READS_TIMED_OU
 from splitbrain.history.operations import FAIL, INFO, OK, Operations
 from splitbrain.history.servers import find_unready
 from splitbrain.plan import Plan
+from splitbrain.plan.plan import name_system
 from splitbrain.verdicts.anomalies import count_findings, count_symptoms
 from splitbrain.verdicts.fault_facts import name_fault
 from splitbrain.verdicts.result import (
@@ -200,7 +200,7 @@ def _list_fault_evidence(
 
 def format_title(plan: Plan) -> str:
     """Name a run, as in "etcd / register on docker"."""
-    return f"{plan.name or short_name(plan.system)} / {plan.workload} on {plan.on}"
+    return f"{plan.name or name_system(plan.system, plan.options)} / {plan.workload} on {plan.on}"
 
 
 def write_run_headline(

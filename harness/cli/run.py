@@ -18,7 +18,6 @@ from splitbrain.archive.known_findings import find_known_file
 from splitbrain.archive.store import default_store
 from splitbrain.base import shutdown
 from splitbrain.base.errors import PlanError, StoreError, UsageError
-from splitbrain.base.system_files import short_name
 from splitbrain.harness.cli import plan_arguments, run_options
 from splitbrain.harness.cli.result_output import print_result
 from splitbrain.harness.cli.subject import Subject, find_subject
@@ -30,6 +29,7 @@ from splitbrain.harness.runs.finished import RunInterrupted
 from splitbrain.harness.runs.preparation import enter_namespace, prepare_test, require_available
 from splitbrain.interfaces.arguments import Parser
 from splitbrain.plan import Plan
+from splitbrain.plan.plan import name_system
 from splitbrain.verdicts.hierarchy import format_options_to_test
 
 if TYPE_CHECKING:
@@ -126,7 +126,9 @@ def _run_seeds(plan: Plan, store: Path, args: argparse.Namespace) -> int:
     from splitbrain.harness.cli.many_runs import ManyRuns
     from splitbrain.harness.publishing import overview
 
-    case = ConfigurationRun(name=short_name(plan.system), plan=plan, expect="holds", base_image=args.base_image)
+    case = ConfigurationRun(
+        name=name_system(plan.system, plan.options), plan=plan, expect="holds", base_image=args.base_image
+    )
     runs = ManyRuns([NightlyConfiguration(case, args.runs)], args)
     result, exit_code = runs.run()
     if args.keep:

@@ -13,10 +13,10 @@ from typing import Any, Final
 
 from markupsafe import Markup, escape
 
-from splitbrain.base.system_files import short_name
 from splitbrain.base.words import format_count, format_number
 from splitbrain.history import History
 from splitbrain.interfaces.environment_kind import environment_traits
+from splitbrain.plan.plan import name_system
 from splitbrain.reports.counterexample import Counterexample
 from splitbrain.reports.counterexample.logs import UNTIMED, TimedLogLine
 from splitbrain.reports.counterexample.nodes import describe_versions
@@ -220,7 +220,7 @@ def _list_facts(content: Content) -> Iterator[tuple[str, str]]:
 
 
 def _summarize_system(plan: Mapping[str, Any]) -> str:
-    system = sanitize(short_name(str(plan.get("system"))), LABEL_LIMIT)
+    system = sanitize(name_system(str(plan.get("system")), plan.get("options", {})), LABEL_LIMIT)
     nodes = format_count(plan["nodes"], "node") if isinstance(plan.get("nodes"), int) else ""
     environment = plan.get("on")
     where = (

@@ -28,11 +28,11 @@ from rich.table import Table
 from rich.text import Text
 
 from splitbrain.base import output
-from splitbrain.base.system_files import short_name
 from splitbrain.base.words import format_count, format_number, name_services
 from splitbrain.history.op import NEMESIS, Op, process_name
 from splitbrain.history.upgrades import UPGRADE
 from splitbrain.plan import Plan
+from splitbrain.plan.plan import name_system
 from splitbrain.reports.terminal.console import make_console
 from splitbrain.reports.text import (
     LABEL_LIMIT,
@@ -494,7 +494,7 @@ def format_title(plan: Plan) -> str:
     if plan.upgrade_options:
         faults += ", and a rolling upgrade"
     parts = (
-        f"{short_name(plan.system)} / {plan.workload} on {plan.on}",
+        f"{name_system(plan.system, plan.options)} / {plan.workload} on {plan.on}",
         format_count(plan.nodes, "node"),
         format_count(plan.concurrency, "client"),
         f"{plan.rate:g} ops/s for {plan.time_limit_s:g} s",

@@ -15,6 +15,7 @@ from typing import Final, Literal
 import msgspec
 
 from splitbrain.plan import Setting
+from splitbrain.plan.plan import name_system
 from splitbrain.verdicts.verdict import Outcome
 
 NO_FAULT: Final = "none"
@@ -69,9 +70,17 @@ class RunConfiguration(msgspec.Struct, frozen=True, omit_defaults=True):
     settings: dict[str, Setting] = {}
 
     @property
+    def system_name(self) -> str:
+        """What reports call the system. `key` does not use it, because known findings are filed under the key."""
+        return name_system(self.system, self.settings)
+
+    @property
     def name(self) -> str:
         """Such as "leader-follower / register on sim"."""
-        name = " / ".join(part for part in (self.system, self.workload) if part)
+        return self._format_name(self.system_name)
+
+    def _format_name(self, system: str) -> str:
+        name = " / ".join(part for part in (system, self.workload) if part)
         if self.on:
             name += f" on {self.on}"
         return name
@@ -84,7 +93,8 @@ class RunConfiguration(msgspec.Struct, frozen=True, omit_defaults=True):
     @property
     def key(self) -> str:
         """Equal for equal configurations."""
-        return f"{self.name}, {self.details}" if self.settings else self.name
+        name = self._format_name(self.system)
+        return f"{name}, {self.details}" if self.settings else name
 
     def with_setting(self, name: str, value: Setting) -> RunConfiguration:
         """Return a configuration whose findings are kept apart from this one's."""

@@ -45,9 +45,9 @@ from splitbrain.base.errors import StoreError, UsageError
 from splitbrain.base.memory import read_bounded
 from splitbrain.base.output import escape_unencodable, warn
 from splitbrain.base.redaction import redact, redact_file
-from splitbrain.base.system_files import short_name
 from splitbrain.history.files import HISTORY, PACKED, pack
 from splitbrain.plan import Plan
+from splitbrain.plan.plan import name_system
 from splitbrain.verdicts.result import Result
 
 T = TypeVar("T")
@@ -307,7 +307,7 @@ def create_run(store: Path, plan: Plan, run_id: str = "") -> Run:
     Raises:
         StoreError: It names the directory and the reason.
     """
-    run = create_directory(store, f"{short_name(plan.system)}-{plan.workload}", run_id)
+    run = create_directory(store, f"{name_system(plan.system, plan.options)}-{plan.workload}", run_id)
     run.write_plan(plan)
     _update_link(run, store / LATEST, Path(run.path.parent.name) / run.run_id)
     return run

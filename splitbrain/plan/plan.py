@@ -18,6 +18,7 @@ import msgspec
 from splitbrain.base import passwords
 from splitbrain.base.errors import PlanError, find_closest_name, suggest_name
 from splitbrain.base.memory import read_bounded
+from splitbrain.base.system_files import short_name
 from splitbrain.base.words import name_services
 from splitbrain.plan.script import PlannedFault, PlannedOp
 
@@ -290,6 +291,17 @@ def _find_unquoted_passwords(option: str, text: str) -> list[str]:
         return []
     quoted = " ".join("=".join(map(shlex.quote, part)) for part in parts)
     return [password for password in passwords.find_passwords(quoted) if re.search(r"[\s&;|]", password)]
+
+
+def name_system(system: str, options: Fields) -> str:
+    """Return what reports call a system. A custom one goes by its image, unless that only hosts a `server` command.
+
+    >>> name_system("custom", {"image": "registry:5000/team/patroni:4"})
+    'patroni'
+    """
+    if system != "custom" or not options.get("image") or options.get("server"):
+        return short_name(system)
+    return re.split("[:@]", str(options["image"]).rpartition("/")[2])[0]
 
 
 def build_plan(fields: Fields) -> Plan:

@@ -24,7 +24,6 @@ import msgspec
 from splitbrain.archive.record import Record
 from splitbrain.archive.store import Run
 from splitbrain.base import clock
-from splitbrain.base.system_files import short_name
 from splitbrain.base.words import format_count, join_words
 from splitbrain.harness.campaigns.executors import count_cores
 from splitbrain.harness.campaigns.headroom import JobRange
@@ -49,7 +48,7 @@ from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.planning.plan_guarantees import uses_data_directory
 from splitbrain.harness.publishing.records import read_counterexample
 from splitbrain.plan import Plan
-from splitbrain.plan.plan import Fields
+from splitbrain.plan.plan import Fields, name_system
 from splitbrain.reports.html.hunt_page import render_hunt
 from splitbrain.verdicts.hunt import (
     NOT_RECOVERED,
@@ -511,7 +510,7 @@ class Hunt(Campaign):
             self._values.get(column) or HuntValue(column=column) for column in self.swarm.space.list_reported_values()
         )
         server = str(plan.masked().options.get("server", ""))
-        system = "your server" if server else short_name(plan.system)
+        system = "your server" if server else name_system(plan.system, plan.options)
         ended_at_finding = self._ends_at_finding()
         not_tested = self.swarm.space.list_not_tested()
         if self._untested_kinds:

@@ -8,10 +8,13 @@ from pathlib import Path
 
 import pytest
 
+from splitbrain.archive.store import create_run
 from splitbrain.base.errors import SetupError, UsageError
 from splitbrain.harness import cli
+from splitbrain.harness.analysis.results import format_title
 from splitbrain.harness.cli.plan_arguments import parse
 from splitbrain.harness.products.custom_image import build_command
+from splitbrain.harness.publishing.records import configuration_of
 from splitbrain.harness.testing.plans import resolve
 from splitbrain.interfaces.product_protocol import Image, members_at
 from splitbrain.plan import Plan
@@ -129,3 +132,10 @@ def test_init_follows_a_stage_to_its_base_image(tmp_path, monkeypatch):
 @pytest.mark.parametrize("option", ["server_env", "server_args"])
 def test_the_characters_of_a_shell_do_not_end_a_password(option, text):
     assert b"hunter" not in Plan(options={option: text}).to_json()
+
+
+def test_a_run_is_named_after_its_image_and_its_findings_keep_their_key(tmp_path):
+    plan = parse_image().plan
+    assert format_title(plan) == configuration_of(plan).name == "mine / register on docker"
+    assert create_run(tmp_path, plan).path.parent.name == "mine-register"
+    assert configuration_of(plan).key.startswith("custom / register on docker")
