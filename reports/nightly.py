@@ -188,6 +188,17 @@ class NightlyEntry:
         return describe_configuration(self.first.example)
 
     @property
+    def evidence(self) -> list[str]:
+        """A sentence for each anomaly that the steps of a counterexample may not show. A hunt's `text` is one."""
+        sentences = [
+            found.text if finding.example.kind == "hunt" else found.evidence
+            for finding in self.findings
+            for found in finding.example.findings
+            if found.anomaly == finding.anomaly
+        ]
+        return [sanitize(sentence, DETAIL_MAX) for sentence in sentences if sentence]
+
+    @property
     def why(self) -> str:
         """Why it is expected, known or untested; "" otherwise."""
         reasons = dict.fromkeys(finding.why for finding in self.findings if finding.why)

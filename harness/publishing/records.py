@@ -19,6 +19,7 @@ from splitbrain.archive.record import DECIDED, Record, RecordedAnomaly, RunConfi
 from splitbrain.archive.store import FORMAT, Run
 from splitbrain.base.errors import PlanError, StoreError, UsageError
 from splitbrain.base.system_files import short_name
+from splitbrain.base.words import shorten_message
 from splitbrain.harness.clients.choices import forget_values
 from splitbrain.harness.planning.selection import find_system, select
 from splitbrain.interfaces.options import unprefix_options
@@ -38,6 +39,7 @@ COMPOSE_PROJECT: Final = ("compose_file", "service")
 """The options of the compose environment that say which system runs there."""
 ADDRESS: Final = re.compile(r"(?<![\w.-])(?:\d{1,3}(?:\.\d{1,3}){3}|localhost)(?::\d+)?(?![\w.-])")
 """An IPv4 address or localhost, with an optional port."""
+EVIDENCE_MAX: Final = 600
 MEASURES: Final = {
     "ok_share": "ok_share",
     "unavailable_s": "unavailable_s_max",
@@ -235,8 +237,13 @@ def _list_findings(result: Result) -> Iterator[RecordedAnomaly]:
         name = finding.kind.name
         identities = dict.fromkeys(anomaly.identity for anomaly in anomalies if anomaly.name == name)
         for identity in identities or [name]:
+            evidence = next((each.sentence for each in anomalies if each.identity == identity and not each.ops), "")
             yield RecordedAnomaly(
-                anomaly=identity, headline=finding.headline, text=finding.text, guaranteed=finding.guaranteed
+                anomaly=identity,
+                headline=finding.headline,
+                text=finding.text,
+                guaranteed=finding.guaranteed,
+                evidence=shorten_message(evidence, EVIDENCE_MAX),
             )
 
 

@@ -163,7 +163,7 @@ def _add_entries(case: ElementTree.Element, summary: NightlySummary, entries: Se
         return
     lines = []
     for entry in entries:
-        lines += [f"{entry.first.word}: {entry.headline}", entry.why]
+        lines += [f"{entry.first.word}: {entry.headline}", entry.why, *entry.evidence]
         if counterexample := summary.counterexamples.get(entry.run):
             lines.append(format_counterexample(counterexample))
         example = entry.first.example

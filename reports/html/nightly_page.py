@@ -58,6 +58,7 @@ def _describe_entry(summary: NightlySummary, entry: NightlyEntry) -> dict[str, A
         "mark_known": " && ".join(map(shlex.join, mark_known)),
         "changes": _describe_changes(entry.first),
         "why": entry.why,
+        "evidence": entry.evidence,
     }
 
 

@@ -41,6 +41,7 @@ class RecordedAnomaly(msgspec.Struct, frozen=True, omit_defaults=True):
         text: Such as "856 of 2,923 acknowledged writes are gone".
         guaranteed: Whether the configuration guarantees that this does not happen; None if the system declares nothing.
         failed: How many runs show it, where the record stands for several.
+        evidence: One case in a sentence, if no operations show it, as for replicas that differ; else "".
     """
 
     anomaly: str
@@ -48,6 +49,7 @@ class RecordedAnomaly(msgspec.Struct, frozen=True, omit_defaults=True):
     text: str = ""
     guaranteed: bool | None = None
     failed: int = 1
+    evidence: str = ""
 
     @property
     def kind(self) -> str:

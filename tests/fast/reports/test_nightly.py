@@ -2,19 +2,27 @@
 
 from __future__ import annotations
 
+from pathlib import Path
 from xml.etree import ElementTree
 
 import pytest
 from msgspec.structs import replace
 
 from splitbrain.archive.record import Record, RecordedAnomaly, RunConfiguration
+from splitbrain.archive.store import Run
 from splitbrain.archive.triage import triage
+from splitbrain.checkers.core.kinds import COMMON_KINDS
+from splitbrain.checkers.sessions.kinds import KINDS
+from splitbrain.harness.publishing import records
+from splitbrain.plan import Plan
 from splitbrain.reports.ci.nightly import render_nightly_junit, render_nightly_markdown
 from splitbrain.reports.counterexample import Counterexample
 from splitbrain.reports.counterexample.structure import Step
 from splitbrain.reports.html.nightly_page import render_nightly
 from splitbrain.reports.nightly import NightlySummary
 from splitbrain.reports.terminal.nightly import format_nightly_summary
+from splitbrain.verdicts.result import Counts, Result
+from splitbrain.verdicts.verdict import Anomaly, Verdict
 
 
 def make_record(day: int, fault: str, *anomalies: str, guaranteed: bool = True, decided: int = 1) -> Record:
@@ -175,3 +183,19 @@ def test_advice_survives_a_long_reason(sentences: int) -> None:
 def test_the_page_names_the_configuration_before_its_finding() -> None:
     page = render_nightly(summary(replace(make_record(2, "kill", "lost-write"), name="patroni/weak"))).decode()
     assert '<p class="configuration">patroni/weak, kill</p><h3>' in page
+
+
+def record_anomalies(directory: Path, day: int, *anomalies: Anomaly) -> Record:
+    kinds = (*COMMON_KINDS, *KINDS)
+    verdicts = tuple(Verdict(each.guarantee, "invalid", anomalies=(each,), kinds=kinds) for each in anomalies)
+    result = Result("violation", "", "", Counts(0, 0, 0, 0), verdicts)
+    record = records.make_record(Run(directory), Plan(), result, Counterexample(headline=""))
+    return replace(make_record(day, "kill"), outcome="violation", findings=record.findings)
+
+
+@pytest.mark.parametrize("days", [[2], [1, 2]], ids=["new", "open"])
+def test_an_anomaly_without_operations_has_evidence(days: list[int], tmp_path: Path) -> None:
+    diverged = Anomaly("diverged", "convergence", "At the end, k1 is 4 on n1 and 5 on n2.")
+    nightly = summary(*(record_anomalies(tmp_path, day, diverged) for day in days))
+    assert diverged.sentence in render_nightly(nightly).decode()
+    assert diverged.sentence in render_nightly_junit(nightly).decode()
