@@ -25,7 +25,7 @@ from splitbrain.harness.planning.selection import find_system, select
 from splitbrain.interfaces.options import unprefix_options
 from splitbrain.interfaces.product_protocol import OFFICIAL, RECIPE
 from splitbrain.plan import Plan, Setting
-from splitbrain.verdicts.anomalies import list_anomalies, merge_symptoms
+from splitbrain.verdicts.anomalies import list_anomalies, list_implying, merge_symptoms
 from splitbrain.verdicts.result import Result
 
 if TYPE_CHECKING:
@@ -244,6 +244,7 @@ def _list_findings(result: Result) -> Iterator[RecordedAnomaly]:
                 text=finding.text,
                 guaranteed=finding.guaranteed,
                 evidence=shorten_message(evidence, EVIDENCE_MAX),
+                implied_by=list_implying(finding, result),
             )
 
 

@@ -42,6 +42,7 @@ class RecordedAnomaly(msgspec.Struct, frozen=True, omit_defaults=True):
         guaranteed: Whether the configuration guarantees that this does not happen; None if the system declares nothing.
         failed: How many runs show it, where the record stands for several.
         evidence: One case in a sentence, if no operations show it, as for replicas that differ; else "".
+        implied_by: The anomaly types of the same run from which it follows.
     """
 
     anomaly: str
@@ -50,6 +51,7 @@ class RecordedAnomaly(msgspec.Struct, frozen=True, omit_defaults=True):
     guaranteed: bool | None = None
     failed: int = 1
     evidence: str = ""
+    implied_by: tuple[str, ...] = ()
 
     @property
     def kind(self) -> str:
@@ -195,7 +197,7 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
 
     def explain_allowed(self, found: RecordedAnomaly) -> str:
         """Return why one of its findings does not count; "" if it counts."""
-        if found.kind in self.finds:
+        if any(name in self.finds for name in (found.kind, *found.implied_by)):
             return "the nightly run expects it"
         if found.guaranteed is False and self.expect != "holds":
             return "the configuration does not guarantee it"

@@ -9,6 +9,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from splitbrain.verdicts.hierarchy import STRICT, find_tested
 from splitbrain.verdicts.result import Finding, Result
 from splitbrain.verdicts.verdict import (
     SEARCH_INCOMPLETE,
@@ -189,6 +190,20 @@ def merge_symptoms(result: Result) -> list[Finding]:
             del remaining[symptom.anomaly]
     # An anomaly that the settings allow must not hide a bug.
     return sorted([*leading, *remaining.values()], key=rank_by_guarantee)
+
+
+def list_implying(finding: Finding, result: Result) -> tuple[str, ...]:
+    """Name the run's anomaly types from which a finding follows.
+
+    A violation of read-your-writes also violates every stronger guarantee, so their checkers report stale reads.
+    Nothing worse than a stale read follows in this way.
+    """
+    if finding.kind.cause != "stale read":
+        return ()
+    weaker, _levels = find_tested(finding.guarantees[:1], STRICT)
+    weaker.difference_update(finding.guarantees)
+    others = [other for other in (*merge_symptoms(result), *result.findings) if not other.is_unclear]
+    return tuple(sorted({other.kind.name for other in others if weaker.intersection(other.guarantees[:1])}))
 
 
 def rank_by_guarantee(finding: Finding) -> int:

@@ -33,6 +33,7 @@ from splitbrain.harness.clients.choices import sample_choices
 from splitbrain.harness.publishing.records import configuration_of
 from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.plan import Plan
+from splitbrain.verdicts.anomalies import list_implying
 from splitbrain.verdicts.result import Result
 
 SUMMARY_CODES: Final = (UNEXPECTED_CODE, INCONCLUSIVE_CODE, FAILED_CODE)
@@ -73,8 +74,12 @@ class ConfigurationRun(PlannedRun[None]):
         if self.expect == "holds" or worker_result.outcome != "violation":
             return worker_result
         findings = result.findings
-        not_exempted = [finding.kind.name for finding in findings if finding.guaranteed is not False]
-        unexpected = [name for name in not_exempted if name not in self.finds]
+        not_exempted = [finding for finding in findings if finding.guaranteed is not False]
+        unexpected = [
+            finding.kind.name
+            for finding in not_exempted
+            if {finding.kind.name, *list_implying(finding, result)}.isdisjoint(self.finds)
+        ]
         if unexpected:  # the run's headline may name another anomaly
             worker_result = replace(
                 worker_result, reason=f"Unexpected: {', '.join(unexpected)}. {worker_result.reason}".rstrip()

@@ -199,3 +199,20 @@ def test_an_anomaly_without_operations_has_evidence(days: list[int], tmp_path: P
     nightly = summary(*(record_anomalies(tmp_path, day, diverged) for day in days))
     assert diverged.sentence in render_nightly(nightly).decode()
     assert diverged.sentence in render_nightly_junit(nightly).decode()
+
+
+@pytest.mark.parametrize(
+    ("anomaly", "guarantee", "exit_code"),
+    [
+        ("stale-read", "linearizability", 0),
+        ("garbage-read", "linearizability", 1),
+        ("lost-write", "linearizability", 1),
+        ("monotonic-reads", "monotonic-reads", 1),
+    ],
+)
+def test_only_what_an_expected_anomaly_implies_is_expected(
+    anomaly: str, guarantee: str, exit_code: int, tmp_path: Path
+) -> None:
+    expected = Anomaly("read-your-writes", "read-your-writes", "")
+    record = record_anomalies(tmp_path, 2, expected, Anomaly(anomaly, guarantee, ""))
+    assert summary(replace(record, expect="shows", finds=(expected.name,))).exit_code() == exit_code
