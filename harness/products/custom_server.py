@@ -44,6 +44,7 @@ from splitbrain.interfaces.protocols import Cluster, Option
 from splitbrain.interfaces.system import POLL_S, System
 from splitbrain.plan import Plan
 from splitbrain.plan.flags import format_flag
+from splitbrain.plan.paths import ROOT_MARK
 from splitbrain.plan.plan import START_OPTIONS
 
 HOST_AND_NUMBER: Final = re.compile(r"\{host\}(?::| +(?:-[pP] *|--port[ =])?)(\d{2,5})\b")
@@ -226,7 +227,8 @@ class CustomServer(System):
         # Outside a container, a server that is not given our directory may use its own.
         system.may_hold_old_data = not needs_image and "{data}" not in _join_start(settings)
         if not needs_image and not environment.is_remote:
-            system._current_directory = str(Path.cwd())
+            roots = [name.partition(ROOT_MARK)[0] for name in settings["server_files"].split(",") if ROOT_MARK in name]
+            system._current_directory = str(Path(roots[0]).absolute() if roots else Path.cwd())
         system.files()  # raises now if one is missing
         return system
 
@@ -247,7 +249,7 @@ class CustomServer(System):
     # ── starting servers ─────────────────────────────────────────────────────────────────────────────────────────────
 
     async def start(self, node: Node, cluster: Members, options: Mapping[str, Any]) -> Start:
-        """On this machine, `--server` runs in the current directory. Elsewhere it runs beside its files, if any."""
+        """`--server` runs beside its files, if any. On this machine, the default is the current directory."""
         options = {**self.settings, **options}
         if self._image.name and node.ports["client"] != self.port and not names_own_port(_join_start(options)):
             raise SetupError(f"This machine cannot forward port {self.port}: pass {{port}} to the server.")
@@ -277,10 +279,11 @@ class CustomServer(System):
         files: dict[str, Path] = {}
         for name in filter(None, self.settings["server_files"].split(",")):
             path = Path(name)
-            root = Path()
+            root = Path(name.partition(ROOT_MARK)[0]) if ROOT_MARK in name else Path()
+            on_node = path.relative_to(root) if ROOT_MARK in name else path
             if not path.exists():
                 raise PlanError(f"--server-files: there is no {name!r}.")
-            if path.is_absolute() or ".." in path.parts:
+            if on_node.is_absolute() or ".." in on_node.parts:
                 if path.name == "..":
                     path = path.resolve()
                 root = path.parent

@@ -20,6 +20,7 @@ from splitbrain.base.errors import PlanError, find_closest_name, suggest_name
 from splitbrain.base.memory import read_bounded
 from splitbrain.base.system_files import short_name
 from splitbrain.base.words import name_services
+from splitbrain.plan.paths import resolve_paths
 from splitbrain.plan.script import PlannedFault, PlannedOp
 
 Setting = str | int | float | bool
@@ -360,11 +361,12 @@ def read_fields(path: Path) -> dict[str, Any]:
         msgspec.convert(fields, Plan)
     except (msgspec.MsgspecError, ValueError, RecursionError) as error:
         raise PlanError(f"{path}: {_describe_error(str(error))}") from error
-    if path.suffix == ".toml" and fields.get("on") == "compose":
-        options = fields.setdefault("options", {})
-        name = str(options.get("compose_file", COMPOSE_FILES[0]))
-        # If there is no such file beside the plan, its name counts from the current directory.
-        options["compose_file"] = str(find_compose_file(path.parent / name) or name)
+    if path.suffix != ".toml":  # a stored plan must not start files from its run directory
+        return fields
+    name = str(fields.get("options", {}).get("compose_file", COMPOSE_FILES[0]))
+    resolve_paths(fields, path.parent)
+    if fields.get("on") == "compose":  # its file may have another of the usual names
+        fields.setdefault("options", {})["compose_file"] = str(find_compose_file(path.parent / name) or name)
     return fields
 
 

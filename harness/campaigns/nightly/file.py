@@ -47,6 +47,7 @@ from splitbrain.harness.planning.spec import Spec
 from splitbrain.harness.planning.test import Test
 from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.plan import Plan, Setting, read_plan
+from splitbrain.plan.paths import resolve_paths
 from splitbrain.plan.plan import NAME_MAX, Fields, merge_fields
 
 SEEDS_PER_NIGHTLY: Final = 1000
@@ -90,6 +91,11 @@ class NightlyFile(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         for shared in (self.plan, *(hunt.plan for hunt in self.hunts)):
             if isinstance(shared, dict) and ("expect" in shared or "finds" in shared):
                 raise ValueError("`expect` and `finds` belong to one of the [[configurations]], not to a plan")
+
+    def list_inline_plans(self) -> list[dict[str, Any]]:
+        """Return the tables of this file that hold fields of a plan."""
+        plans = [self.plan, *(hunt.plan for hunt in self.hunts), *(each.get("plan") for each in self.configurations)]
+        return [*self.configurations, *(plan for plan in plans if isinstance(plan, dict))]
 
 
 @dataclass(frozen=True)
@@ -159,7 +165,10 @@ def read_nightly(path: Path) -> NightlyFile:
         if "plans" in fields:
             raise ValueError('give each plan file its own [[configurations]], with plan = "FILE"')
         if "configurations" in fields or "hunts" in fields:
-            return msgspec.convert(fields, NightlyFile)
+            nightly = msgspec.convert(fields, NightlyFile)
+            for plan in nightly.list_inline_plans():
+                resolve_paths(plan, path.parent)
+            return nightly
     except OSError as error:
         raise PlanError(f"{path}: cannot be read: {error.strerror}.") from error
     except (msgspec.MsgspecError, ValueError, RecursionError) as error:
