@@ -9,7 +9,7 @@ import signal
 from collections.abc import Sequence
 from typing import Final
 
-from splitbrain.base.errors import PlanError, SetupError
+from splitbrain.base.errors import PlanError
 from splitbrain.interfaces.product_protocol import Image
 
 VARIABLE: Final = re.compile(r"(?:^|(?<==))\$(?:([A-Za-z_]\w*)|\{([A-Za-z_]\w*)\})$")
@@ -45,12 +45,12 @@ def build_command(image: Image, arguments: Sequence[str]) -> list[str]:
     """Return the image's command line. Arguments extend its CMD if they begin with a flag, and otherwise replace it.
 
     Raises:
-        SetupError: There is no program to run, or the arguments might not reach it.
+        PlanError: There is no program to run, or the arguments might not reach it.
     """
     if arguments and not arguments[0].startswith("-"):
         command = list(image.entrypoint)
     elif not (command := [*image.entrypoint, *image.command]):
-        raise SetupError(f"The image {image.name} has no ENTRYPOINT or CMD: specify --server CMD.")
+        raise PlanError(f"The image {image.name} has no ENTRYPOINT or CMD: specify --server CMD.")
     for start in range(len(command) if arguments else 0):
         match command[start:]:
             case [shell, flags, script, *rest] if shell.endswith("sh") and re.fullmatch("-[a-z]*c", flags):
@@ -64,7 +64,7 @@ def build_command(image: Image, arguments: Sequence[str]) -> list[str]:
 def _pass_arguments(image: Image, script: str) -> str:
     """Make the shell form of a command, as in `CMD serve --fast`, take arguments. It would ignore them."""
     if COMMAND_END.search(script.rpartition("exec ")[2]) or re.search(r"\$\{?\d", script):
-        raise SetupError(
+        raise PlanError(
             f"--server-args cannot be added to the shell command of the image {image.name}:"
             " specify the whole command with --server, or use --server-env."
         )
@@ -79,7 +79,7 @@ def choose_port(image: Image, protocol_port: int, *, is_passed: bool) -> int:
         is_passed: Whether the server gets `{port}`.
 
     Raises:
-        SetupError: It could be any of several ports.
+        PlanError: It could be any of several ports.
     """
     if protocol_port in image.ports:
         return protocol_port
@@ -89,7 +89,7 @@ def choose_port(image: Image, protocol_port: int, *, is_passed: bool) -> int:
         return 0
     if image.ports:
         ports = ", ".join(map(str, image.ports))
-        raise SetupError(f"The image {image.name} exposes the ports {ports}: choose one with --server-port.")
+        raise PlanError(f"The image {image.name} exposes the ports {ports}: choose one with --server-port.")
     return protocol_port
 
 

@@ -23,11 +23,10 @@ import msgspec
 
 from splitbrain.archive.store import Run
 from splitbrain.base import output, redaction, shutdown, system_files
-from splitbrain.base.errors import BudgetError, HistoryError, SplitbrainError, StoreError
+from splitbrain.base.errors import BudgetError, HistoryError, SplitbrainError, StoreError, UsageError
 from splitbrain.base.undo_log import FAULT_KINDS, MANUAL, UndoLog, temporary_directory, undo_leftovers
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.analysis.run_facts import Failure
-from splitbrain.harness.clients.programs import UnsupportedWorkloadError
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
 from splitbrain.harness.faults.catalogue import list_facts
 from splitbrain.harness.planning.test import Test
@@ -41,7 +40,6 @@ from splitbrain.harness.runs.monitors.catalogue import choose_monitors
 from splitbrain.harness.runs.monitors.monitor import Monitor
 from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.read_back import read_and_check, result_of_failure
-from splitbrain.harness.runs.set_up import UnreachableClockError
 from splitbrain.history.files import digest_of
 from splitbrain.interfaces.recording import MESSAGES
 from splitbrain.verdicts.fault_facts import FAULTS_FILE, encode_facts
@@ -176,10 +174,10 @@ def _run_controller(controller: Controller, cpu_limit_s: float | None) -> Failur
             controller.environment.preflight(controller.test.system)
             with _undoing_changes(controller):
                 controller.execute()
-        except (UnsupportedWorkloadError, UnreachableClockError) as mistake:
-            controller.directory.log("failed", reason=str(mistake))
-            raise
         except (Exception, SystemExit) as raised:  # even after a bug of ours, the recorded history is checked
+            if isinstance(raised, UsageError) and controller.controls is None:  # no history yet, so no violation
+                controller.directory.log("failed", reason=str(raised))
+                raise
             error = raised
     if error is None:
         return None

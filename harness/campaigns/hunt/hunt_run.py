@@ -24,13 +24,14 @@ from splitbrain.harness.campaigns.hunt.sampler import Draw
 from splitbrain.harness.campaigns.hunt.states import find_states
 from splitbrain.harness.campaigns.hunt.time_use import Stopwatch
 from splitbrain.harness.campaigns.planned_runs import InvalidPlanError, PlannedRun, WorkerContext, WorkerResult
-from splitbrain.harness.clients.programs import WrongClientError
+from splitbrain.harness.clients.programs import UnsupportedWorkloadError, WrongClientError
 from splitbrain.harness.environments.simulation.compare import compare
 from splitbrain.harness.health.log_pattern import LOG_PATTERN
 from splitbrain.harness.health.recovery import NO_RECOVERY, NOT_BACK
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.monitors.try_large_values import TryLargeValues
 from splitbrain.harness.runs.preparation import prepare_test
+from splitbrain.harness.runs.set_up import UnreachableClockError
 from splitbrain.harness.shrink.suspects import describe_fault
 from splitbrain.history.exit_reasons import make_signature
 from splitbrain.history.faults import FaultWindow, fault_windows
@@ -237,7 +238,8 @@ class HuntRun(PlannedRun[HuntRunFacts]):
             is_client_unusable = (
                 isinstance(plan_error.__cause__, WrongClientError) and not self.sample.cluster_has_served
             )
-            if not self.may_be_unsupported or is_client_unusable:
+            depends_on_sample = isinstance(plan_error.__cause__, UnsupportedWorkloadError | UnreachableClockError)
+            if not (self.may_be_unsupported and depends_on_sample) or is_client_unusable:
                 raise
             facts = HuntRunFacts(supported=test.clients.find_operations())
             return WorkerResult(outcome="untested", reason=str(plan_error), facts=facts)

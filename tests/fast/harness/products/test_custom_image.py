@@ -9,15 +9,17 @@ from pathlib import Path
 import pytest
 
 from splitbrain.archive.store import create_run
-from splitbrain.base.errors import SetupError, UsageError
+from splitbrain.base.errors import UsageError
 from splitbrain.harness import cli
 from splitbrain.harness.analysis.results import format_title
 from splitbrain.harness.cli.plan_arguments import parse
-from splitbrain.harness.products.custom_image import build_command
+from splitbrain.harness.environments.simulation.environment import SimEnvironment
+from splitbrain.harness.products.custom_image import build_command, choose_port
 from splitbrain.harness.publishing.records import configuration_of
 from splitbrain.harness.testing.plans import resolve
 from splitbrain.interfaces.product_protocol import Image, members_at
 from splitbrain.plan import Plan
+from tests.support.campaigns import execute_runs_here
 
 REQUESTS = ["--http-read", "GET /{key}", "--http-write", "PUT /{key} {value}"]
 
@@ -77,7 +79,7 @@ def test_arguments_reach_the_server(entrypoint, command, arguments, expected):
 def test_arguments_that_might_not_reach_the_server_are_rejected(script):
     image = Image("mine", "", command=["sh", "-c", script])
     assert build_command(image, []) == image.command
-    with pytest.raises(SetupError, match="whole command"):
+    with pytest.raises(UsageError, match="whole command"):
         build_command(image, ["--join", "n1"])
 
 
@@ -96,7 +98,7 @@ def test_the_port_comes_from_the_plan_the_image_or_the_protocol(exposed, words, 
 
 
 def test_one_of_several_ports_is_not_guessed():
-    with pytest.raises(SetupError, match=r"8, 9: .* --server-port"):
+    with pytest.raises(UsageError, match=r"8, 9: .* --server-port"):
         parse_image("--server-env SEED={first:{port}}").system.with_image(Image("mine", "", ports=[8, 9]))
 
 
@@ -139,3 +141,12 @@ def test_a_run_is_named_after_its_image_and_its_findings_keep_their_key(tmp_path
     assert format_title(plan) == configuration_of(plan).name == "mine / register on docker"
     assert create_run(tmp_path, plan).path.parent.name == "mine-register"
     assert configuration_of(plan).key.startswith("custom / register on docker")
+
+
+@pytest.mark.parametrize("command", ["run", "run --runs 2", "hunt --runs 2"])
+def test_a_plan_error_that_only_the_image_reveals_exits_with_254(command, tmp_path, monkeypatch, capsys):
+    image = Image("mine", "", ports=(8, 9))
+    monkeypatch.setattr(SimEnvironment, "cluster", lambda *_: choose_port(image, 0, is_passed=False))
+    execute_runs_here(monkeypatch)
+    assert cli.main([*command.split(), "--store", str(tmp_path)]) == 254
+    assert "--server-port" in capsys.readouterr().err
