@@ -43,7 +43,8 @@ from splitbrain.reports.counterexample.supporting_operations import add_supporti
 from splitbrain.reports.counterexample.symptoms import regroup
 from splitbrain.reports.text import LABEL_LIMIT, PARAGRAPH_LIMIT, SENTENCE_LIMIT, TEXT_LIMIT, TITLE_LIMIT, sanitize
 from splitbrain.verdicts.anomalies import find_kind, list_anomalies, merge_symptoms
-from splitbrain.verdicts.result import Finding, Result
+from splitbrain.verdicts.hierarchy import find_covering
+from splitbrain.verdicts.result import REQUIRED_BY_PLAN, Finding, Result
 from splitbrain.verdicts.verdict import Anomaly, AnomalyKind
 
 POSIX_ONLY_NOTE: Final = (
@@ -136,12 +137,19 @@ def _explain_group(result: Result, group: AnomalyGroup) -> Why | None:
                 reason = sanitize(finding.reason)
                 text = f"This is neither a bug nor a pass: {reason}."
                 return Why(guaranteed=False, text=text, reason=reason, is_unclear=True)
-            # Only the user says what a custom system guarantees.
-            is_declared = result.plan.get("system") == "custom" and group.guarantee in result.plan.get("check", ())
-            if finding.guaranteed and is_declared:
-                return Why(guaranteed=True, text="Your plan requires this guarantee.", reason=sanitize(finding.reason))
+            if finding.reason == REQUIRED_BY_PLAN:
+                text = _describe_requirement(finding, result.plan.get("check", ()))
+                return Why(guaranteed=True, text=text, reason=finding.reason)
             return _format_why(finding)
     return None
+
+
+def _describe_requirement(finding: Finding, checked: Sequence[str]) -> str:
+    """Name only what the plan checks: a lost write violates linearizability even if durability is not checked."""
+    required = find_covering(finding.guarantees, checked)
+    if required is None:
+        return "The guarantees that your plan requires rule this out."
+    return f"Your plan requires {sanitize(required, LABEL_LIMIT)}, which rules this out."
 
 
 def _format_why(finding: Finding) -> Why | None:

@@ -27,6 +27,7 @@ from splitbrain.verdicts.hierarchy import (
     list_implied,
     name_isolation_level,
 )
+from splitbrain.verdicts.result import REQUIRED_BY_PLAN
 from splitbrain.verdicts.verdict import AnomalyKind
 
 PLAIN_FAULTS: Final = frozenset({"partition", "kill", "pause", "power"})
@@ -127,9 +128,7 @@ class RunGuarantees:
             if not status.holds:
                 return None
         if status.holds:
-            return Explanation(
-                guaranteed=True, reason="--check requires it" if self.covers_all_faults else status.reason
-            )
+            return Explanation(guaranteed=True, reason=REQUIRED_BY_PLAN if self.covers_all_faults else status.reason)
         option, remedy = self._find_remedy(relevant_faults, guarantee, kind)
         return Explanation(guaranteed=False, reason=status.reason, option=option, remedy=remedy)
 

@@ -10,6 +10,7 @@ from typing import Any
 import msgspec
 import pytest
 
+from splitbrain.checkers.core.kinds import COMMON_KINDS
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.sessions import Sequential
 from splitbrain.guarantees.explain import RunGuarantees
@@ -18,10 +19,12 @@ from splitbrain.harness.analysis.analyze import analyze
 from splitbrain.harness.analysis.exemptions import CheckedRun
 from splitbrain.harness.analysis.findings import explain_symptoms, list_findings
 from splitbrain.harness.analysis.suites import suite_of
+from splitbrain.harness.planning.plan_guarantees import guarantees_of
 from splitbrain.history import Header, History
 from splitbrain.history.faults import FaultWindow, fault_windows
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.history.servers import Limit, Overrun
+from splitbrain.interfaces.system import System
 from splitbrain.plan import Plan
 from splitbrain.reports.counterexample import Counterexample, CounterexampleSources, build_counterexample
 from splitbrain.reports.counterexample.calls import read_call
@@ -37,8 +40,9 @@ from splitbrain.system_under_test.leader_follower.system import EVENTS
 from splitbrain.system_under_test.postgres import SYSTEM as POSTGRES
 from splitbrain.verdicts.anomalies import merge_symptoms
 from splitbrain.verdicts.result import FaultEvidence, Result
+from splitbrain.verdicts.verdict import Anomaly
 from tests.support.synthetic_evidence import build_evidence
-from tests.support.synthetic_runs import MS, SECOND
+from tests.support.synthetic_runs import MS, SECOND, about
 
 Operation = tuple[int, str, Any, Any, str]
 """Process, function, argument, result, outcome."""
@@ -659,3 +663,15 @@ def test_a_counterexample_names_every_kill_that_was_unplanned() -> None:
     assert "n2: the server had not exited" in text
     assert "n3 had its server killed to heal the disk-read-only fault." in text
     assert "n2 had its server killed" not in text
+
+
+def test_a_lost_write_is_explained_by_a_guarantee_that_the_plan_checks() -> None:
+    plan = Plan(system="custom", check=("linearizability",))
+    lost = Anomaly("lost-write", "durability", "A write is gone.")
+    verdict = about("linearizability", "invalid", anomalies=(lost,), kinds=COMMON_KINDS)
+    recorded = make_history("register", [(0, "write", 1, None, "ok")])
+    result = msgspec.structs.replace(check_by_model(recorded), verdicts=(verdict,), plan=msgspec.to_builtins(plan))
+    result = with_findings(result, guarantees_of(plan, System()))
+    why = build_counterexample(result, CounterexampleSources(recorded)).why
+    assert why is not None
+    assert why.text == "Your plan requires linearizability, which rules this out."
