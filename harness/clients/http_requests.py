@@ -27,6 +27,7 @@ from splitbrain.base.errors import PlanError, suggest_name
 from splitbrain.interfaces.conditions import when_set
 from splitbrain.interfaces.protocols import Option
 from splitbrain.plan.flags import format_flag
+from splitbrain.plan.plan import HTTP_REFUSED
 
 READS: Final = {
     "write": "http_read",
@@ -74,7 +75,7 @@ OPTIONS: Final = tuple(
         ("http_done", "200,201,204", "HTTP: the statuses that mean success"),
         ("http_absent", "404", "HTTP: the statuses of a read that mean that the key does not exist"),
         ("http_mismatch", "412", "HTTP: the statuses of --http-cas that mean that the key held another value"),
-        ("http_refused", "307,308", "HTTP: the statuses that mean that the request definitely failed"),
+        ("http_refused", HTTP_REFUSED, "HTTP: the statuses that mean that the request definitely failed"),
     )
 )
 FIRST_LINE: Final = re.compile(r"(?P<method>[A-Z]+) +(?P<path>/\S*|\{next\})(?P<rest>.*)")

@@ -11,6 +11,7 @@ from msgspec import ValidationError, convert
 
 from splitbrain.history import History
 from splitbrain.history.faults import EXCHANGES
+from splitbrain.plan.plan import HTTP_REFUSED, Fields
 from splitbrain.reports.counterexample.examples import AnomalyExample
 from splitbrain.reports.counterexample.structure import CounterexampleOperation
 from splitbrain.reports.text import PARAGRAPH_LIMIT, format_time, sanitize
@@ -34,6 +35,25 @@ def list_http_exchanges(operations: Sequence[CounterexampleOperation], history: 
         if exchange and operation.moment:
             lines.append(f"step {operation.moment}: {sanitize(exchange, PARAGRAPH_LIMIT)}")
     return tuple(lines)
+
+
+def describe_refusal(example: AnomalyExample, history: History, options: Fields) -> str:
+    """Name `http_refused` if the example assumes that a write with such a status took no effect; else return ""."""
+    if not str(options.get("client")).startswith("http"):
+        return ""
+    refused = str(options.get("http_refused", HTTP_REFUSED))
+    writes = [history.events[call.end] for call in example.calls if call.end is not None and not call.is_read]
+    if history.header.model == "counter":  # a count does not show which increments it includes
+        key = history.events[example.decisive.index].key
+        writes = [op for op in history.events[: example.decisive.end] if op.key == key and op.f != "read"]
+    for op in writes:
+        if op.type == "fail" and str(op.exchange_status) in refused:
+            default = "" if "http_refused" in options else "the default "
+            return (
+                f"A write with status {op.exchange_status} counts as failed because of {default}"
+                f'http_refused = "{sanitize(refused)}". If such a write can take effect, remove the status there.'
+            )
+    return ""
 
 
 def list_disturbed(example: AnomalyExample | None, history: History) -> tuple[str, ...]:

@@ -19,7 +19,7 @@ from splitbrain.reports.counterexample.deciding_facts import (
     needs_no_fault,
 )
 from splitbrain.reports.counterexample.examples import AnomalyExample, choose_example, find_missed_writes
-from splitbrain.reports.counterexample.exchanges import list_disturbed, list_http_exchanges
+from splitbrain.reports.counterexample.exchanges import describe_refusal, list_disturbed, list_http_exchanges
 from splitbrain.reports.counterexample.explanation import explain_example
 from splitbrain.reports.counterexample.faults import find_injections_ns
 from splitbrain.reports.counterexample.groups import group_anomalies, with_counterexample
@@ -89,6 +89,7 @@ def explain_findings(result: Result, sources: CounterexampleSources, nodes: Mapp
         facts = list(list_deciding_facts(relations.example, worst_kind, counterexample.moments, history))
         if needs_no_fault(relations.example, worst_kind, history, sources.check_prefix):
             facts.append(NEEDS_NO_FAULT)
+        facts.append(describe_refusal(relations.example, history, result.plan.get("options", {})))
         sentences = [*facts, counterexample.explanation, advise(relations, groups[0].name)]
         counterexample = replace(
             counterexample,

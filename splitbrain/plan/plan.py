@@ -38,6 +38,8 @@ COMPOSE_FILES: Final = ("compose.yaml", "compose.yml", "docker-compose.yml", "do
 """The names that Compose looks for, in its order. The first is our default."""
 FAULT_ALIASES: Final = {"clock": "clock-skew"}
 """Jepsen's names of fault types, which plans and the command line also accept."""
+HTTP_REFUSED: Final = "307,308"
+"""The default of the option `http_refused`, which a plan omits."""
 START_OPTIONS: Final = ("server", "server_args", "server_env")
 """The options that say how a node of a custom system starts."""
 UPGRADE_OPTIONS: Final = ("upgrade_to", "upgrade_server", "upgrade_image")

@@ -675,3 +675,18 @@ def test_a_lost_write_is_explained_by_a_guarantee_that_the_plan_checks() -> None
     why = build_counterexample(result, CounterexampleSources(recorded)).why
     assert why is not None
     assert why.text == "Your plan requires linearizability, which rules this out."
+
+
+@pytest.mark.parametrize("status", [307, None])
+@pytest.mark.parametrize(
+    ("model", "f", "read"), [("register", "write", 2), ("set", "add", [1, 2]), ("counter", "add", 3)]
+)
+def test_a_violation_that_rests_on_http_refused_names_it(model: str, f: str, read: Any, status: int | None) -> None:
+    recorded = make_history(model, [(0, f, 1, None, "ok"), (0, f, 2, None, "fail"), (1, "read", None, read, "ok")])
+    events = [
+        msgspec.structs.replace(op, exchange_status=status) if op.type == "fail" else op for op in recorded.events
+    ]
+    recorded = History(recorded.header, events)
+    result = msgspec.structs.replace(check_by_model(recorded), plan={"options": {"client": "http://{host}"}})
+    explanation = build_counterexample(result, CounterexampleSources(recorded)).explanation
+    assert ('the default http_refused = "307,308"' in explanation) == (status == 307)
