@@ -179,6 +179,8 @@ class NightlyEntry:
             if name.lower() not in map(str.lower, names):
                 names.append(name)
         text = "; ".join(f"{_join_headlines(names)} in {rate} runs" for rate, names in names_by_rate.items())
+        if title := self.first.example.title:
+            text = f"{title}: {lower_first(text)}"
         if self.first.since != self.first.last or self.first.state in ("open", "flaky"):
             text += f" since {self.first.since}"
         return sanitize(text, DETAIL_MAX)
@@ -189,7 +191,7 @@ class NightlyEntry:
 
     @property
     def evidence(self) -> list[str]:
-        """A sentence for each anomaly that the steps of a counterexample may not show. A hunt's `text` is one."""
+        """A sentence for each anomaly that the steps of a counterexample may not show. For hunts, use `text`."""
         sentences = [
             found.text if finding.example.kind == "hunt" else found.evidence
             for finding in self.findings

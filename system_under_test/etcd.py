@@ -8,7 +8,8 @@ The client uses etcd's JSON gateway, so it needs no driver. docs/how-to/writing-
 from __future__ import annotations
 
 from base64 import b64decode, b64encode
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from typing import Any
 
 from urllib3 import HTTPConnectionPool
@@ -70,6 +71,14 @@ def send_request(http: HTTPConnectionPool, path: str, **body: Any) -> Any:
     if "no leader" in str(response) or "request is too large" in str(response):
         raise sb.Refused(str(response))
     raise OSError(str(response))
+
+
+def read_own_copy(send: Callable[..., Any], keys: Sequence[str]) -> dict[str, str]:
+    """Read keys with their revisions. A member serves a transaction of serializable reads locally."""
+    reads = [{"request_range": {"key": encode(key), "serializable": True}} for key in keys]
+    response = send("kv/txn", success=reads)
+    pairs = [pair for each in response["responses"] for pair in each["response_range"].get("kvs", [])]
+    return {decode(pair["key"]): f"revision {pair['mod_revision']}: {decode(pair['value'])}" for pair in pairs}
 
 
 def read_status(http: HTTPConnectionPool) -> sb.Status:
@@ -268,12 +277,8 @@ class Etcd(sb.KeyValue, sb.Elastic):
         return EtcdStore(node, serializable=options["read"] == "serializable", timeout_s=timeout_s)
 
     def read_replica(self, node: sb.Node, keys: Sequence[str], options: Mapping[str, Any]) -> dict[str, str]:
-        """A member serves a transaction of serializable reads locally."""
-        reads = [{"request_range": {"key": encode(key), "serializable": True}} for key in keys]
         with sb.open_http(node, timeout_s=2) as http:
-            response = send_request(http, "kv/txn", success=reads)
-        pairs = [pair for each in response["responses"] for pair in each["response_range"].get("kvs", [])]
-        return {decode(pair["key"]): f"revision {pair['mod_revision']}: {decode(pair['value'])}" for pair in pairs}
+            return read_own_copy(partial(send_request, http), keys)
 
     def list_members(self, leader: sb.Node) -> dict[str, str]:
         """Return the id of each member, by the name of its node."""

@@ -21,6 +21,8 @@ import msgspec
 
 from splitbrain.generator import BUSY, Context, Generator, Pending
 from splitbrain.history.op import FINAL_READS_TIMED_OUT, NEMESIS, Op
+from splitbrain.interfaces.environment_kind import environment_traits
+from splitbrain.interfaces.protocols import Option
 from splitbrain.plan import Plan
 from splitbrain.workloads.keys import list_reads
 
@@ -29,6 +31,11 @@ READ_BACK_S: Final = 45.0
 PAUSE_S: Final = 0.3
 WRITE_ONCE: Final = "w"
 """The prefix of write-once keys."""
+WRITE_ONCE_FRACTION: Final = Option(
+    "write-once", 0.3, "fraction of writes that go to a fresh key, which is read back later", minimum=0, maximum=1
+)
+FAILED_WRITES_MAX: Final = 50
+"""How many failed writes are read back."""
 ROUNDS_MAX: Final = 6
 """How often the nodes are tried if none responds. The rounds must outlast an election that begins after recovery."""
 ROUNDS_IF_RESPONDED: Final = 3
@@ -191,6 +198,43 @@ class ReadBack:
 def read_back(plan: Plan, final_reads: Iterable[FinalRead]) -> Generator:
     """Send these reads to the plan's nodes, in order."""
     return ReadBack(final_reads=tuple(final_reads), nodes=plan.client_facing_nodes())
+
+
+def is_write_once_key(key: Any) -> bool:
+    """Whether a key is written only once, so that no later write can cover its loss."""
+    return isinstance(key, str) and key.startswith(WRITE_ONCE)
+
+
+def is_write_once_value(value: int, fraction: float) -> bool:
+    """Whether the nth unique value goes to a write-once key. With a fraction of 0.25, every fourth does."""
+    return int(value * fraction) > int((value - 1) * fraction)
+
+
+def read_back_registers(plan: Plan, events: Sequence[Op]) -> Generator:
+    """Read every hot key from every node, and every acknowledged write-once key until a node returns it.
+
+    On a real cluster, also look for writes that were reported as failed. The simulation relies on the read-back after
+    each fault for that.
+    """
+    reads = list(list_final_reads(events, len(plan.client_facing_nodes())))
+    if not environment_traits(plan.on).is_simulated:
+        reads += _list_failed_writes(events)
+    return read_back(plan, reads)
+
+
+def _list_failed_writes(events: Sequence[Op]) -> list[FinalRead]:
+    """List reads of write-once keys whose write failed. The slowest failures are the likeliest to be wrong."""
+    begun_ns = {}
+    latencies_ns = {}
+    for op in events:
+        if op.f != "write" or not is_write_once_key(op.key):
+            continue
+        if op.type == "invoke":
+            begun_ns[op.key] = op.time or 0
+        elif op.type == "fail":
+            latencies_ns[op.key] = (op.time or 0) - begun_ns[op.key]
+    slowest_first = sorted(latencies_ns, key=lambda key: latencies_ns[key], reverse=True)
+    return [FinalRead(Op(f="read", key=key)) for key in slowest_first[:FAILED_WRITES_MAX]]
 
 
 def list_final_reads(events: Sequence[Op], nodes: int) -> Iterator[FinalRead]:

@@ -3,12 +3,12 @@
 Mostly a reader reads the latest acknowledged write. A node that is partitioned, deposed or just restarted misses that
 one first. Sometimes it reads an old write-once key, which a bad snapshot or recovery may have dropped.
 
-Whenever a fault is healed, every reader also reads back recent writes, as fast as its node responds. Later writes and
-snapshots would repair the damage:
+Whenever a fault is healed, recent writes are also read back from every node, as fast as it responds. Later writes and
+snapshots would repair the damage. A workload without readers lends its idle workers for that.
 
     writes   w1 w2 w3 w4 │ w5 … w90 │ w91 …
     fault                ├──────────┤
-    reader of each node             └ w4 w3 w2, a sample of w1 … w90, and a few older and deleted ones
+    reader of each node             └ w4 w3 w2, a sample of w1 … w90, and a few older, deleted and unacknowledged ones
 
 A write that is acknowledged late is read back immediately: it probably spanned a leader change. While clients burst
 around a fault, the generator's clock runs fast (`rush_at_faults`), so the writes in that period count as late too.
@@ -19,6 +19,7 @@ reads is checked once it becomes the leader.
 
 from __future__ import annotations
 
+import heapq
 import math
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
@@ -42,10 +43,14 @@ OLD_WRITES: Final = 5
 DELETES: Final = 3
 DELETED_MAX: Final = 64
 """How many of the latest deleted keys each reader reads back, and from how many it chooses."""
+UNACKNOWLEDGED_WRITES: Final = 4
+"""How many of the writes that failed are read back, and as many of the indeterminate ones. The slowest come first."""
 FULL_RATE: Final = 200
 SHARE_MIN: Final = 0.25
 LATE_NS: Final = 200_000_000
 """A write that takes this long is read back immediately."""
+REACTION_NS: Final = 10_000
+"""How long a worker takes to react to another's event. An exact plan has only times, so it cannot order a tie."""
 BACKLOG_MAX: Final = 60
 REMEMBERED_MAX: Final = 256
 """The maximum number of keys in each list of `WrittenKeys`."""
@@ -54,7 +59,7 @@ Keys = tuple[Any, ...]
 
 
 class WrittenKeys(msgspec.Struct, frozen=True):
-    """The keys of acknowledged writes, for the readers.
+    """The keys that clients have written, for the readers.
 
     Attributes:
         latest: The key of the latest write; None before the first.
@@ -62,6 +67,7 @@ class WrittenKeys(msgspec.Struct, frozen=True):
         old: The write-once keys before that.
         before_faults: Of the recent ones, the last before each fault.
         deleted: The latest write-once keys that were deleted.
+        unacknowledged: By "fail" and "info", (latency, key) of the slowest such writes since the last read-back.
     """
 
     latest: Any = None
@@ -69,6 +75,7 @@ class WrittenKeys(msgspec.Struct, frozen=True):
     old: Keys = ()
     before_faults: Keys = ()
     deleted: Keys = ()
+    unacknowledged: Mapping[str, Sequence[tuple[int, Any]]] = {}
 
 
 class WithReaders(msgspec.Struct, frozen=True):
@@ -77,20 +84,24 @@ class WithReaders(msgspec.Struct, frozen=True):
     Attributes:
         work: The generator of the other workers.
         writers: These workers.
-        nodes: By reader, its node.
+        readers: By reader, its node. If there are none, `work` must pace itself.
+        nodes: The nodes to read back from.
         is_write_once: Whether no later write can cover the loss of a write to a key.
         spread_ns: Twice the mean time between two operations.
         read_back_share: The fraction of `RECENT_WRITES` and `OLD_WRITES` that is read back. `LATE_NS` is divided by it.
         next_ns: When the next operation is due. The read-back does not wait for that.
         begun_ns: By worker, when its latest write to a write-once key began.
         deleting: The workers for which that write is a delete.
-        backlogs: By reader, the keys that it still has to read back, the most urgent first.
-        reading_back: The readers that have a backlog, and whose node has responded since the last fault was healed.
+        backlogs: By node, the keys that are still to be read back, the most urgent first.
+        reading_back: The nodes that have a backlog, and have responded since the last fault was healed.
+        lent: By each writer that is reading back, the node.
+        last_event: If there are no readers, the time and the thread of the latest event other than an invocation.
     """
 
     work: Generator
     writers: frozenset[int | str]
-    nodes: Mapping[int, str]
+    readers: Mapping[int, str]
+    nodes: tuple[str, ...]
     is_write_once: Callable[[Any], bool]
     spread_ns: int
     read_back_share: float
@@ -98,34 +109,70 @@ class WithReaders(msgspec.Struct, frozen=True):
     written: WrittenKeys = WrittenKeys()
     begun_ns: Mapping[int | str, int] = {}
     deleting: frozenset[int | str] = frozenset()
-    backlogs: Mapping[int, Keys] = {}
-    reading_back: frozenset[int] = frozenset()
+    backlogs: Mapping[str, Keys] = {}
+    reading_back: frozenset[str] = frozenset()
+    lent: Mapping[int | str, str] = {}
+    last_event: tuple[int, int | str] = (-1, NEMESIS)
 
     def op(self, ctx: Context) -> Next:
-        for reader in sorted(self.reading_back):
-            if ctx.is_free(reader):
-                return self._build_read(ctx, reader, self.backlogs[reader][0]), self
+        if not self.readers:
+            return self._avoid_tie(ctx, self._work_or_read_back(ctx))
+        for reader, node in self.readers.items():
+            if node in self.reading_back and ctx.is_free(reader):
+                return _build_read(ctx, reader, node, self.backlogs[node][0]), self
         if ctx.time_ns < self.next_ns:
             return Pending(self.next_ns), self
         for thread in ctx.free:
             if thread in self.writers:
                 return self._next_work_op(ctx)
             if isinstance(thread, int) and self.written.latest is not None:  # a reader, not the nemesis
-                read = self._build_read(ctx, thread, self._choose_key(ctx))
+                read = _build_read(ctx, thread, self.readers[thread], self._choose_key(ctx))
                 return read, self._schedule_next(ctx, self.work)
         return BUSY, self
 
     def update(self, ctx: Context, event: Op) -> Generator:
+        after = self._follow(ctx, event)
+        if self.readers or event.type == "invoke":
+            return after
+        return replace(after, last_event=(max(ctx.time_ns, event.time or 0), ctx.thread(event.process)))
+
+    def _avoid_tie(self, ctx: Context, step: Next) -> Next:
+        if step is None or isinstance(step[0], Pending):
+            return step
+        event_ns, thread = self.last_event
+        is_tie = (step[0].time or 0) <= event_ns and ctx.thread(step[0].process) != thread
+        return (Pending(event_ns + REACTION_NS), self) if is_tie else step
+
+    def _follow(self, ctx: Context, event: Op) -> WithReaders:
         if event.process == NEMESIS:
-            return self._note_fault(ctx, event)
+            return replace(self, work=apply_event(self.work, ctx, event))._note_fault(ctx, event)
         thread = ctx.thread(event.process)
-        if isinstance(thread, int) and thread in self.nodes:
-            return self._note_read(thread, event)
+        if isinstance(thread, int) and thread in self.readers:
+            return self._note_read(self.readers[thread], event)
+        if thread in self.lent:
+            if event.type == "invoke":
+                return self
+            lent = {other: node for other, node in self.lent.items() if other != thread}
+            return replace(self, lent=lent)._note_read(self.lent[thread], event)
         work = apply_event(self.work, ctx.restrict(self.writers), event)
         after = self if work is self.work else replace(self, work=work)
         if event.f == "read":
-            return after
+            return after if self.readers or event.node is None else after._note_read(event.node, event)
         return after._note_write(thread, event, ctx.time_ns)
+
+    def _work_or_read_back(self, ctx: Context) -> Next:
+        """Return the workload's next operation if it is due. Otherwise lend an idle worker, one for each node."""
+        ctx = ctx.restrict(self.writers)
+        step = next_op(self.work, ctx)
+        if step is None:
+            return None
+        op, work = step
+        is_due = isinstance(op, Op) and (op.time or 0) <= ctx.time_ns
+        node = min(self.reading_back.difference(self.lent.values()), default=None)
+        thread = ctx.free_thread()
+        if is_due or node is None or thread is None:
+            return op, replace(self, work=work)
+        return _build_read(ctx, thread, node, self.backlogs[node][0]), replace(self, lent={**self.lent, thread: node})
 
     def _next_work_op(self, ctx: Context) -> Next:
         step = next_op(self.work, ctx.restrict(self.writers))
@@ -140,9 +187,6 @@ class WithReaders(msgspec.Struct, frozen=True):
         gap_ns = int(ctx.random.random() * self.spread_ns)
         return replace(self, work=work, next_ns=ctx.time_ns + gap_ns)
 
-    def _build_read(self, ctx: Context, reader: int, key: Any) -> Op:
-        return Op(process=ctx.process(reader), time=ctx.time_ns, f="read", key=key, node=self.nodes[reader])
-
     def _choose_key(self, ctx: Context) -> Any:
         candidates = self.written.old or self.written.recent
         if candidates and ctx.random.random() < OLD_KEY_FRACTION:
@@ -155,7 +199,7 @@ class WithReaders(msgspec.Struct, frozen=True):
             deleting = self.deleting | {worker} if event.value is None else self.deleting - {worker}
             return replace(self, begun_ns={**self.begun_ns, worker: now_ns}, deleting=deleting)
         if event.type != "ok":
-            return self
+            return self._note_unacknowledged(event, now_ns - self.begun_ns[worker]) if is_write_once else self
         written = replace(self.written, latest=event.key)
         if not is_write_once:
             return replace(self, written=written)
@@ -166,27 +210,33 @@ class WithReaders(msgspec.Struct, frozen=True):
             return replace(self, written=written)
         return replace(self, written=written, backlogs=self._put_first((event.key,)))
 
-    def _put_first(self, keys: Keys) -> dict[int, Keys]:
+    def _note_unacknowledged(self, write: Op, latency_ns: int) -> WithReaders:
+        """A write that fails slowly may have been replicated. A quick failure was usually rejected on arrival."""
+        by_type = self.written.unacknowledged
+        slowest = heapq.nlargest(UNACKNOWLEDGED_WRITES, [*by_type.get(write.type, ()), (latency_ns, write.key)])
+        return replace(self, written=replace(self.written, unacknowledged={**by_type, write.type: slowest}))
+
+    def _put_first(self, keys: Keys) -> dict[str, Keys]:
         """Return the backlogs with these keys in front."""
         backlogs = {}
-        for reader in self.nodes:
-            backlog = keys + self.backlogs.get(reader, ())
+        for node in self.nodes:
+            backlog = keys + self.backlogs.get(node, ())
             without_repeats = dict.fromkeys(backlog)
-            backlogs[reader] = tuple(without_repeats)[:BACKLOG_MAX]
+            backlogs[node] = tuple(without_repeats)[:BACKLOG_MAX]
         return backlogs
 
-    def _note_read(self, reader: int, event: Op) -> WithReaders:
-        backlog = self.backlogs.get(reader)
+    def _note_read(self, node: str, event: Op) -> WithReaders:
+        backlog = self.backlogs.get(node)
         if event.type == "invoke" or not backlog:
             return self
         if event.type != "ok":
-            return replace(self, reading_back=self.reading_back - {reader})
+            return replace(self, reading_back=self.reading_back - {node})
         backlog = tuple(key for key in backlog if key != event.key)
         if backlog:
-            reading_back = self.reading_back | {reader}
+            reading_back = self.reading_back | {node}
         else:
-            reading_back = self.reading_back - {reader}
-        return replace(self, backlogs={**self.backlogs, reader: backlog}, reading_back=reading_back)
+            reading_back = self.reading_back - {node}
+        return replace(self, backlogs={**self.backlogs, node: backlog}, reading_back=reading_back)
 
     def _note_fault(self, ctx: Context, event: Op) -> WithReaders:
         written = self.written
@@ -203,10 +253,13 @@ class WithReaders(msgspec.Struct, frozen=True):
         keys = [*reversed(written.before_faults), *_sample_evenly(written.recent, recent)]
         for _ in range(min(old, len(written.old))):
             keys.append(written.old[ctx.random.randrange(len(written.old))])
+        keys += [key for slowest in written.unacknowledged.values() for _, key in slowest]
         backlogs = self._put_first(tuple(keys))
-        for reader in self.nodes if written.deleted else ():
-            backlogs[reader] += tuple(ctx.random.choice(written.deleted) for _ in range(DELETES))
-        written = replace(written, recent=(), before_faults=(), old=_downsample(written.old + written.recent))
+        for node in self.nodes if written.deleted else ():
+            backlogs[node] += tuple(ctx.random.choice(written.deleted) for _ in range(DELETES))
+        written = replace(
+            written, recent=(), before_faults=(), unacknowledged={}, old=_downsample(written.old + written.recent)
+        )
         return replace(self, written=written, backlogs=backlogs, reading_back=frozenset())
 
 
@@ -215,12 +268,13 @@ def with_readers(
 ) -> Generator:
     """Run `work` on the other workers. Together they run at the plan's rate, apart from the read-back.
 
-    The result must receive the events of the nemesis, too.
+    Without `readers`, `work` must pace itself. The result must receive the events of the nemesis, too.
     """
     return WithReaders(
         work=work,
         writers=frozenset(range(plan.concurrency)).difference(readers),
-        nodes=readers,
+        readers=readers,
+        nodes=tuple(readers.values()) or plan.client_facing_nodes(),
         is_write_once=is_write_once,
         spread_ns=round(2e9 / plan.rate),
         read_back_share=find_read_back_share(plan),
@@ -230,6 +284,10 @@ def with_readers(
 def find_read_back_share(plan: Plan) -> float:
     """Return the fraction of the usual unpaced reads. At a low rate, they would be most of a real cluster's load."""
     return 1.0 if environment_traits(plan.on).is_simulated else min(1.0, max(SHARE_MIN, plan.rate / FULL_RATE))
+
+
+def _build_read(ctx: Context, thread: int | str, node: str, key: Any) -> Op:
+    return Op(process=ctx.process(thread), time=ctx.time_ns, f="read", key=key, node=node)
 
 
 def _downsample(keys: Keys) -> Keys:

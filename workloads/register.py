@@ -26,7 +26,6 @@ from splitbrain.history.op import NEMESIS, Op
 from splitbrain.history.reasons import Reason
 from splitbrain.history.validate import is_pair
 from splitbrain.interfaces.clients import LARGE_VALUE, SLOW_REQUEST, VALUE_BYTES_MAX
-from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.interfaces.protocols import Client, Option
 from splitbrain.plan import Plan
 from splitbrain.workloads import messages
@@ -34,7 +33,15 @@ from splitbrain.workloads.data import SLOW_MS, SLOW_TIMES_MS, VALUE_BYTES, VALUE
 from splitbrain.workloads.deletes import NullDeletes
 from splitbrain.workloads.keys import RotatingKeys
 from splitbrain.workloads.protocol import Workload
-from splitbrain.workloads.read_back import WRITE_ONCE, FinalRead, list_final_reads, read_back, read_latest_write
+from splitbrain.workloads.read_back import (
+    WRITE_ONCE,
+    WRITE_ONCE_FRACTION,
+    FinalRead,
+    is_write_once_key,
+    is_write_once_value,
+    read_back_registers,
+    read_latest_write,
+)
 from splitbrain.workloads.readers import with_readers
 from splitbrain.workloads.roles import Roles, assign_roles
 
@@ -50,8 +57,6 @@ REPEATED_BYTES_MAX: Final = 4096
 READ_FRACTION: Final = 0.5
 READ_FRACTION_WITH_READERS: Final = 0.25
 """The fraction of reads: without dedicated readers, and in the operations of the other clients if there are some."""
-FAILED_WRITES_MAX: Final = 50
-"""How many failed writes are read back."""
 _NOT_OBSERVED: Final = object()
 """None cannot stand for this, because it is the value of an empty register."""
 
@@ -93,9 +98,7 @@ class RegisterOps:
 
         unique = self.next_value
         new = ctx.random.randrange(self.values) if self.values else unique
-        # With a fraction of 0.25, this is true for every fourth value. It consumes no random number, so the option
-        # changes no other choice of a seed.
-        is_write_once = int(unique * self.write_once) > int((unique - 1) * self.write_once)
+        is_write_once = is_write_once_value(unique, self.write_once)
         is_deletable = self.deletes > 0 and _is_deletable(key)
         if is_write_once and self.deletes and ctx.random.random() < self.deletes:
             return replace(self, keys=keys)._write_or_delete_once(ctx, process)
@@ -149,10 +152,6 @@ def _find_observed_value(event: Op) -> Any:
     return _NOT_OBSERVED
 
 
-def _is_write_once(key: Any) -> bool:
-    return isinstance(key, str) and key.startswith(WRITE_ONCE)
-
-
 def _is_fresh(key: Any) -> bool:
     """Whether nothing but a deletion follows the first write to a key, so that nothing covers a loss."""
     return isinstance(key, str) and key.startswith((WRITE_ONCE, DELETED_ONCE))
@@ -160,21 +159,6 @@ def _is_fresh(key: Any) -> bool:
 
 def _is_deletable(hot_key: str) -> bool:
     return int(hot_key[1:]) % 2 == 0
-
-
-def _list_failed_writes(events: Sequence[Op]) -> list[FinalRead]:
-    """List reads of write-once keys whose write failed. The slowest failures are the likeliest to be wrong."""
-    begun_ns = {}
-    latencies_ns = {}
-    for op in events:
-        if op.f != "write" or not _is_write_once(op.key):
-            continue
-        if op.type == "invoke":
-            begun_ns[op.key] = op.time or 0
-        elif op.type == "fail":
-            latencies_ns[op.key] = (op.time or 0) - begun_ns[op.key]
-    slowest_first = sorted(latencies_ns, key=lambda key: latencies_ns[key], reverse=True)
-    return [FinalRead(Op(f="read", key=key)) for key in slowest_first[:FAILED_WRITES_MAX]]
 
 
 @dataclass(frozen=True)
@@ -192,9 +176,7 @@ class RegisterWorkload(Workload):
         Option("ops-per-key", 400, "operations after which a key is replaced by a fresh one"),
         Option("values", 0, "sample written values from 0..N-1; 0 writes a new value each time"),
         Option("cas", True, "include compare-and-sets"),
-        Option(
-            "write-once", 0.3, "fraction of writes that go to a fresh key, read back at the end", minimum=0, maximum=1
-        ),
+        WRITE_ONCE_FRACTION,
         Option("deletes", 0.0, "fraction of deletes, on the keys that get any", minimum=0, maximum=1, is_implicit=True),
         VALUE_BYTES,
         SLOW_MS,
@@ -254,24 +236,17 @@ class RegisterWorkload(Workload):
 
     def paced(self, plan: Plan) -> Generator:
         readers = self.roles(plan).readers
-        if not readers:
-            return super().paced(plan)
-        return with_readers(plan, self.generator(plan), readers, _is_fresh)
+        if readers:
+            return with_readers(plan, self.generator(plan), readers, _is_fresh)
+        work = super().paced(plan)
+        return with_readers(plan, work, {}, _is_fresh) if plan.failovers else work
 
     def find_latest_write(self, events: Sequence[Op]) -> FinalRead | None:
         """Use only write-once keys: a compare-and-set may have replaced any other value."""
-        return read_latest_write(op for op in events if _is_write_once(op.key))
+        return read_latest_write(op for op in events if is_write_once_key(op.key))
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:
-        """Read every hot key from every node, and every acknowledged write-once key until a node returns it.
-
-        On a real cluster, also look for writes that were reported as failed. The simulation skips this: over its many
-        runs, such writes are detected on hot keys.
-        """
-        reads = list(list_final_reads(events, len(plan.client_facing_nodes())))
-        if not environment_traits(plan.on).is_simulated:
-            reads += _list_failed_writes(events)
-        return read_back(plan, reads)
+        return read_back_registers(plan, events)
 
     def checkers(self, plan: Plan) -> Sequence[Checker]:
         """Durability follows from linearizability, but its checker names and counts the lost writes."""

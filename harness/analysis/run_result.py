@@ -19,6 +19,7 @@ from splitbrain.harness.analysis.findings import (
 )
 from splitbrain.harness.analysis.prefix_check import find_early_violations
 from splitbrain.harness.analysis.rows import Scope
+from splitbrain.harness.analysis.titles import find_titles
 from splitbrain.harness.analysis.without_reads import UndecidedError, find_hidden_violations
 from splitbrain.harness.health.activity import find_most_common
 from splitbrain.harness.health.exits import check_servers
@@ -70,6 +71,7 @@ def build_run_result(
     findings = list_findings(checked)
     decision = outcome.decide(checked.verdicts, findings, run.failure, scope=Scope(named, run.unchecked, recorded))
 
+    titles, notes = find_titles(checked, findings)
     title = results.format_title(plan)
     unguaranteed = describe_unguaranteed(checked, findings)
     result = results.build_result(
@@ -80,6 +82,8 @@ def build_run_result(
         headline=results.write_run_headline(decision, recorded.faults, requirements, run.unchecked, unguaranteed),
         findings=tuple(findings),
         symptoms=tuple(explain_symptoms(checked, findings)),
+        titles=tuple(titles),
+        notes=(*result.notes, *notes),
         plan=msgspec.to_builtins(plan.masked()),
         repeat=run.repeat,
         requirements=requirements,

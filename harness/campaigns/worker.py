@@ -58,7 +58,7 @@ def compute_hard_limit(planned_run: PlannedRun[Any], lifecycle: Lifecycle, phase
         wait_s = lifecycle.recovery.seconds if lifecycle.recovery.kind == "set" else 0.0
         return HardLimit(phase, STUCK_S + estimate_cost_s(plan, wait_s))
     elif phase == "main":
-        seconds = 2 * plan.time_limit_s + plan.op_timeout_s + SLOW_PHASE_S / 2
+        seconds = 2 * plan.extended_limit_s + plan.op_timeout_s + SLOW_PHASE_S / 2
     elif phase == "quiet":
         seconds = plan.quiet_s + SILENCE_S + plan.op_timeout_s + limit_final_audit_s(lifecycle, plan.nodes)
     elif phase == "confirm":

@@ -20,7 +20,7 @@ COMMANDS: Final = {
 }
 MODULES: Final = {"anomalies": "known_anomalies"}
 JOB: Final = "--nemesis partition,clock-skew --check linearizability,read-your-writes,monotonic-reads"
-SCHEDULE: Final = "--target leader --seed 1"
+SEED: Final = "--seed 1"
 RUNS: Final[tuple[tuple[str, Outcome, str], ...]] = (
     ("", "valid", "quorum replication and linearizable reads, which must pass"),
     (
@@ -61,7 +61,7 @@ def main(argv: Sequence[str]) -> int:
         return main([args.name, *others])
     store_option = ["--store", str(args.store)] if args.store else []
     for number, (settings, outcome, heading) in enumerate(RUNS, 1):
-        words = ["--on", args.on, *JOB.split(), *SCHEDULE.split(), *settings.split(), *store_option]
+        words = ["--on", args.on, *JOB.split(), *SEED.split(), *settings.split(), *store_option]
         sys.stdout.write(f"── {number} of {len(RUNS)}: {heading}\nsplitbrain run {shlex.join(words)}\n")
         sys.stdout.flush()
         code = run.main(words)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import copy
 import secrets
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from http import HTTPStatus
 from typing import Any, Final, NamedTuple
@@ -23,6 +23,7 @@ from splitbrain.harness.clients.http_conditions import IS_PRESENT, Fields, find_
 from splitbrain.harness.clients.http_requests import Request, ResponseShapeError, format_values, search
 from splitbrain.harness.clients.http_service import HttpService
 from splitbrain.harness.clients.http_session import HttpSession, RequestError
+from splitbrain.harness.clients.primaries import Primaries
 from splitbrain.history.functions import OPENING_BALANCE
 from splitbrain.history.op import Op
 from splitbrain.history.reasons import Reason
@@ -71,7 +72,7 @@ class HttpClient:
 
     Args:
         change: The operation whose keys it reads, such as "append".
-        find_primary: Returns the node that gets all operations instead; None if there is none.
+        primaries: With `--read primary`, it chooses the node instead.
 
     Attributes:
         is_learning: Whether it sends trial requests, to which no derived condition applies.
@@ -85,7 +86,7 @@ class HttpClient:
         home: str,
         timeout_s: float,
         change: str,
-        find_primary: Callable[[], str | None] = lambda: None,
+        primaries: Primaries | None = None,
     ) -> None:
         self.is_learning = change != service.change  # only the run's own requests have been learned
         self.samples: list[tuple[str, Fields]] = []
@@ -93,7 +94,7 @@ class HttpClient:
         self._status: int | None = None
         self._service = service
         self._change = change
-        self._find_primary = find_primary
+        self._primaries = primaries
         self._api = service.api
         self._home = self._node = home
         self._timeout_s = max(timeout_s - MARGIN_S, timeout_s / 2)
@@ -101,13 +102,18 @@ class HttpClient:
         self.session = HttpSession(service.clients, cluster, self._timeout_s)
 
     async def invoke(self, op: Op) -> Op:
-        self._node = self._find_primary() or op.node or self._home
+        self._node = op.node or self._home
+        if self._primaries is not None:
+            self._node = self._primaries.route(self._node)
         self._deadline_s = _now_s() + self._timeout_s
         self.samples = []
         self._status = None
         exchanges = self.session.exchanges = []
         try:
             completion = op.ok(await self._perform(op))
+            primaries = self._primaries
+            if op.f == "read" and primaries and not await primaries.confirm_read(self._node, self._deadline_s):
+                completion = op.fail(f"{self._node} may no longer be a primary")
         except RequestError as error:
             completion = op.fail(str(error)) if error.is_definite or op.f == "read" else op.info(str(error))
             completion = replace(completion, unmet=error.unmet)

@@ -6,14 +6,14 @@ import asyncio
 import logging
 import secrets
 from collections.abc import Mapping
-from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from typing import Any, Final
 
 import msgspec
 
 from splitbrain.base import redaction, registry
-from splitbrain.base.errors import PlanError, SplitbrainError
+from splitbrain.base.errors import PlanError
 from splitbrain.harness.clients.fresh_keys import record_key_prefix
 from splitbrain.harness.clients.http_client import HttpClient
 from splitbrain.harness.clients.http_conditions import format_condition
@@ -21,9 +21,11 @@ from splitbrain.harness.clients.http_requests import OPTIONS, Api, list_declared
 from splitbrain.harness.clients.http_service import HttpService
 from splitbrain.harness.clients.http_session import encode_login
 from splitbrain.harness.clients.http_trial import Trial
+from splitbrain.harness.clients.primaries import Primaries
 from splitbrain.harness.clients.programs import WorkloadOperations
 from splitbrain.harness.clients.url_tls import TlsMode
 from splitbrain.harness.clients.urls import URL_READ_OPTION, ClientUrl, UrlClients
+from splitbrain.history.op import Op
 from splitbrain.interfaces.protocols import Cluster
 from splitbrain.interfaces.system import Deployment
 from splitbrain.plan import Plan, Setting
@@ -37,7 +39,6 @@ READ: Final = msgspec.structs.replace(
     help="which node serves reads: the client's own, and for sessions any; primary: as --leader-command says",
     is_implicit=True,
 )
-LEADER_POLL_S: Final = 1.0
 
 
 class HttpByUrl(UrlClients):
@@ -45,12 +46,13 @@ class HttpByUrl(UrlClients):
 
     options = (*OPTIONS, READ)
     follows_node = True
+    keeps_sessions = True
     isolates_runs = False
     may_take_large_values = True
     _service: HttpService
     _has_cas = False
     _deployment: Deployment
-    _leader: str | None = None  # known only with `--read primary`
+    _primaries: Primaries | None = None  # only with `--read primary`
     _leader_polling: asyncio.Task[None] | None = None
 
     def __init__(self, url: ClientUrl, options: Mapping[str, Setting]) -> None:
@@ -97,7 +99,11 @@ class HttpByUrl(UrlClients):
     def client(self, cluster: Cluster, home: str, options: Mapping[str, Any], seed: int) -> HttpClient:
         service = self._service
         change = options.get("change", service.change)
-        return HttpClient(service, cluster, home, options["deadline_s"], change, lambda: self._leader)
+        return HttpClient(service, cluster, home, options["deadline_s"], change, self._primaries)
+
+    def on_event(self, event: Op) -> None:
+        if self._primaries is not None:
+            self._primaries.on_event(event)
 
     async def begin_run(self, cluster: Cluster, options: Mapping[str, Any], deadline_s: float) -> None:
         """Wait until the service serves reads, and try each request."""
@@ -109,17 +115,11 @@ class HttpByUrl(UrlClients):
         for name, condition in self.derived_conditions.items():
             logging.getLogger("Derived for http_ok").warning("%s", f"{name}: {condition}")
         if self.only_leader_answers:
-            self._leader = await self._deployment.leader(cluster)
-            if self._leader not in cluster.client_facing_nodes:
+            leader = await self._deployment.leader(cluster)  # None during an election
+            if leader is not None and leader not in cluster.client_facing_nodes:
                 raise PlanError("--read primary: the leader is not one of the nodes that clients call.")
-            self._leader_polling = asyncio.create_task(self._poll_leader(cluster))
-
-    async def _poll_leader(self, cluster: Cluster) -> None:
-        """Refresh the cached leader. Clients may briefly use one that has been replaced."""
-        while True:
-            await asyncio.sleep(LEADER_POLL_S)
-            with suppress(SplitbrainError):
-                self._leader = await self._deployment.leader(cluster) or self._leader
+            self._primaries = Primaries(leader, partial(self._deployment.cluster_status, cluster))
+            self._leader_polling = asyncio.create_task(self._primaries.poll())
 
     async def close_clients(self) -> None:
         if self._leader_polling is not None:

@@ -236,6 +236,7 @@ class UrlClients(ClientFactory):
         self._change: Change | None = None
         self._may_have_created = False
         self._has_reported_role = False
+        self._has_replica_addresses = False
         self._data_outlives_run = True
 
     # ── what a protocol implements ───────────────────────────────────────────────────────────────────────────────────
@@ -307,6 +308,7 @@ class UrlClients(ClientFactory):
         if self.servers is None:
             self.preflight()  # nightly runs and remote workers have not done so yet
             await self.begin_run(cluster, options, deadline_s - CALL_S)
+            self._has_replica_addresses = await self._are_individual_replicas(cluster)
         else:
             await self.wait_until_served(cluster, deadline_s)
 
@@ -333,8 +335,18 @@ class UrlClients(ClientFactory):
         return members
 
     def has_replica_method(self, name: ReplicaMethod) -> bool:
-        """The methods that a subclass inherits from its product do not know where these clients keep their keys."""
-        return False
+        """Only addresses that are known to be individual replicas are audited, and only by the run's own keys."""
+        return name == "read_replica" and self._has_replica_addresses and super().has_replica_method(name)
+
+    async def _are_individual_replicas(self, cluster: Cluster) -> bool:
+        """Whether each address is a node whose process we see, and exactly one of them reports being the primary.
+
+        Behind proxies, all nodes would report that. And an address without a known process may be a load balancer.
+        """
+        if not self.queries_roles or cluster.processes is None:
+            return False
+        status = await self.query_leaders(cluster)
+        return len(status.claims) == 1 and len(status.answers) > 1
 
     def are_nodes_assumed(self) -> bool:
         """Whether the URL bypasses the nodes' addresses, for example through a load balancer."""

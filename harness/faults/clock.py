@@ -10,6 +10,7 @@ systems reject large steps). A system that measures its timeouts on a monotonic 
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import partial
@@ -27,6 +28,7 @@ from splitbrain.harness.faults.fault import (
     sample_log_uniform,
 )
 from splitbrain.interfaces.protocols import Clocks, DriftsClocks
+from splitbrain.plan import Plan
 from splitbrain.verdicts.fault_facts import CLOCK_IS_RESET, Verbs
 
 MILLISECOND_NS: Final = 1_000_000
@@ -53,6 +55,7 @@ class Jump:
         self._random = context.random
         self._nodes = context.cluster.nodes
         self._offset_ms = context.planned.offset_ms
+        self._limit_ns = _find_limit_ns(context.plan)
 
     async def inject(self, nodes: Nodes) -> Evidence:
         # If every clock of the cluster jumped by the same offset, there would be no skew.
@@ -60,6 +63,9 @@ class Jump:
             offsets = dict.fromkeys(nodes, self._choose_offset_ns())
         else:
             offsets = {node: self._choose_offset_ns() for node in nodes}
+        spread_ns = max([0, *offsets.values()]) - min([0, *offsets.values()])
+        if spread_ns > self._limit_ns:
+            offsets = {node: int(offset * self._limit_ns / spread_ns) for node, offset in offsets.items()}
         return await self._set(offsets, detail=format_offsets(offsets))
 
     async def heal(self, nodes: Nodes) -> Evidence:
@@ -192,12 +198,13 @@ class Strobe:
     def __init__(self, context: FaultContext) -> None:
         self._clocks = context.interface(Clocks)
         self._random = context.random
+        self._limit_ms = _find_limit_ns(context.plan) / MILLISECOND_NS
         self._task: asyncio.Task[None] | None = None
         self._ended = False
         self._jumps = 0
 
     async def inject(self, nodes: Nodes) -> Evidence:
-        size_ms = sample_log_uniform(self._random, STROBE_MS) * self._random.choice((-1, 1))
+        size_ms = min(self._limit_ms, sample_log_uniform(self._random, STROBE_MS)) * self._random.choice((-1, 1))
         offset_ns = int(size_ms * MILLISECOND_NS)
         self._ended = False
         self._jumps = 0
@@ -234,6 +241,17 @@ class Strobe:
             except InfrastructureError:  # healing finds out what is wrong, and reports it
                 return
             self._jumps += 1
+
+
+def _find_limit_ns(plan: Plan) -> float:
+    """Return by how much any two clocks may differ, the harness's included."""
+    return float(plan.options.get("max_clock_skew") or math.inf) * 1e9
+
+
+def explain_unbounded(kind: FaultKind, plan: Plan) -> str:
+    """Explain why a fault type would exceed the plan's `--max-clock-skew`; "" if it would not."""
+    is_unbounded = "rates" in kind.needs and plan.options.get("max_clock_skew")
+    return "a drifting or frozen clock would exceed --max-clock-skew" if is_unbounded else ""
 
 
 async def read_offsets(clocks: Clocks, nodes: Nodes) -> Offsets:

@@ -26,7 +26,7 @@ import msgspec
 
 from splitbrain.base.errors import PlanError
 from splitbrain.harness.faults.targets import ClusterView, resolve
-from splitbrain.interfaces.protocols import POWER_OFF, Cluster, RunsPrograms
+from splitbrain.interfaces.protocols import POWER_OFF, Cluster, Link, RunsPrograms
 from splitbrain.plan import Plan
 from splitbrain.plan.script import PlannedFault
 from splitbrain.randomness.streams import Random
@@ -124,6 +124,7 @@ class FaultContext:
         program: The only program of these nodes to target; "" for all.
         probed: The types of partitions that have been verified with real traffic in this run. All faults of a run share
             the set.
+        blocked: The links of each active partition of this type. Two overlap while one replaces the other.
     """
 
     kind: str
@@ -134,6 +135,7 @@ class FaultContext:
     random: Random
     program: str = ""
     probed: set[str] = field(default_factory=set)
+    blocked: dict[object, tuple[Link, ...]] = field(default_factory=dict)
 
     def choose_nodes(self, view: ClusterView) -> tuple[str, ...]:
         """Return the nodes that the target stands for now. A group or a role covers only eligible nodes."""

@@ -8,7 +8,8 @@ It uses the first of these sources that works:
     answers   the only node that acknowledges writes
     turns     no leader can be seen, so faults target each node in turn
 
-Each change is an event of the history (`LEADER_SEEN`). Only a status can show several leaders (`shards.py`). Nothing is
+Each change is an event of the history (`LEADER_SEEN`), and so is each change in which nodes claim to be leaders
+(`CLAIMS`). Only a status can show several leaders (`shards.py`). Nothing is
 inferred if the history suggests several leaders: if nodes accept writes concurrently, each for its own keys, or if the
 busiest node is merely the one that a client has just contacted.
 
@@ -34,7 +35,7 @@ from splitbrain.base.errors import InfrastructureError, SplitbrainError
 from splitbrain.harness.faults.shards import Shards
 from splitbrain.history.circumstances import ClusterStatus
 from splitbrain.history.functions import may_write
-from splitbrain.history.op import LEADER_SEEN, NEMESIS, Op, encode_canonical
+from splitbrain.history.op import CLAIMS, LEADER_SEEN, NEMESIS, Op, encode_canonical
 from splitbrain.history.profile import INFERRED
 from splitbrain.interfaces.protocols import Cluster, Link, ObservesNodes, ReadsFilters, Traffic
 from splitbrain.verdicts.fault_facts import find_facts
@@ -86,11 +87,16 @@ class Leaders:
     Attributes:
         leader: The node that was last seen as leader; of several, the newest.
         known_by: The source of that knowledge (see the module docstring); "" until something is known.
+        had_single_leaders: Whether the system reported exactly one leader for each shard before the first fault.
+        record_claims: Gets each `CLAIMS` event.
     """
 
     def __init__(self, cluster: Cluster, query_status: FindClusterStatus, elected: str = "") -> None:
         self.leader: str | None = None
         self.known_by = ""
+        self.had_single_leaders = False
+        self.record_claims: Callable[[Op], object] = lambda _event: None
+        self._claims: dict[str, list[str]] = {}  # the value of the last such event
         self._cluster = cluster
         self._query_status = query_status
         self._election_pattern = elected
@@ -120,7 +126,7 @@ class Leaders:
         """Return the result of the last poll, without waiting. If nothing polls, query the system."""
         if self.known_by == "turns":
             return ClusterStatus(None, is_known=False)
-        return self._latest or await self._query_nodes()
+        return self._latest or await self.query()
 
     @asynccontextmanager
     async def follow(self, announce: Callable[[Op], None], *, is_optional: bool = False) -> AsyncIterator[None]:
@@ -135,7 +141,7 @@ class Leaders:
             self._announce = announce
             self._note(self._logged_leader, "log")
         else:
-            first = await self._query_nodes()
+            first = await self.query()
             can_query = first.is_known or self._shards.all_lead
             if not can_query:
                 await self._measure_traffic()  # this installs the counters, which must not race with a partition
@@ -159,7 +165,7 @@ class Leaders:
         leader = None
         while self._announce is None:
             with suppress(SplitbrainError):  # whoever needs the leader reports this
-                status = await self._query_status()
+                status = await self.query()
                 if not status.is_known:
                     return
                 if status.leader not in (None, leader):
@@ -198,9 +204,21 @@ class Leaders:
             else:
                 self._silenced.pop(op.value.get("fault", ""), None)
 
-    async def _query_nodes(self) -> ClusterStatus:
-        """Query the system. If each node reports its own role, distinguish shards from deposed leaders."""
-        status = await self._query_status()
+    async def query(self) -> ClusterStatus:
+        """Query the system now, and record which nodes claim to be leaders."""
+        status = self._find_shards(await self._query_status())
+        if not status.is_known:
+            return status
+        if status.claims and not self._fault_changes:
+            self.had_single_leaders |= len(status.claims) == max(1, len(status.shards))
+        claims = {"nodes": sorted(status.claims), "replaced": sorted(status.claims & status.claimants)}
+        if claims != self._claims:
+            self._claims = claims
+            self.record_claims(Op(process=NEMESIS, type="info", f=CLAIMS, value=claims))
+        return status
+
+    def _find_shards(self, status: ClusterStatus) -> ClusterStatus:
+        """If each node reports its own role, distinguish shards from deposed leaders."""
         if not status.answers and len(self._shards.leaders) < 2:
             return status
         targeted = {node for nodes in self._targets_by_fault.values() for node in nodes}
@@ -210,9 +228,12 @@ class Leaders:
             return ClusterStatus(None, is_known=False)
         shards = self._shards.describe()
         newest_leader = shards[-1].leader if shards else None
-        if len(shards) < 2:
-            return replace(status, leader=status.leader or newest_leader)
-        return replace(status, leader=newest_leader, claimants=frozenset(self._shards.replaced), shards=shards)
+        replaced = frozenset(self._shards.replaced)
+        if len(shards) > 1:
+            return replace(status, leader=newest_leader, claimants=replaced, shards=shards)
+        # The newest claim wins over a vote: in a split brain, most nodes may still follow the old leader.
+        voted = None if status.leader in replaced else status.leader
+        return replace(status, leader=newest_leader or voted, claimants=replaced)
 
     def _note_status(self, status: ClusterStatus) -> None:
         if self._shards.all_lead:
@@ -258,7 +279,7 @@ class Leaders:
             self._has_served = False
             with suppress(InfrastructureError):  # a node that cannot be reached is reported by the fault that needs it
                 if can_query:
-                    self._latest = await self._query_nodes()
+                    self._latest = await self.query()
                     self._note_status(self._latest)
                 else:
                     await self._infer(may_use_responses=polled_s - began_s >= RESPONSES_S)

@@ -28,7 +28,7 @@ from splitbrain.history.circumstances import LEADER, LEASE_HOLDER, OLD_LEADER, C
 from splitbrain.history.faults import NOTHING_TO_HEAL
 from splitbrain.history.holders import LOCK_HOLDER
 from splitbrain.history.op import Op, build_fault_op
-from splitbrain.interfaces.protocols import Cluster, RunsPrograms, TearsWrites
+from splitbrain.interfaces.protocols import Cluster, Link, RunsPrograms, TearsWrites
 from splitbrain.plan import Plan
 from splitbrain.plan.script import SAME_NODE, PlannedFault, split_target
 from splitbrain.randomness.streams import Streams
@@ -75,6 +75,7 @@ class FaultNemesis:
         self._runners: dict[int, FaultRunner] = {}  # by index in `faults`
         self._encounters: dict[FaultRunner, Encounters] = {}
         self._probed: set[str] = set()  # see `FaultContext.probed`
+        self._blocked: dict[str, dict[object, tuple[Link, ...]]] = {}  # by type; see `FaultContext.blocked`
         self._last_healed_s: float | None = None
         self._leader: str | None = None
         self._old_leader: str | None = None
@@ -197,6 +198,7 @@ class FaultNemesis:
             random=Streams(fault.draw).stream(f"faults/{fault.kind}"),
             program=program,
             probed=self._probed,
+            blocked=self._blocked.setdefault(fault.kind, {}),
         )
         return FaultRunner(f"{fault.kind}-{index + 1}", kind, context, self.phases)
 
@@ -212,7 +214,7 @@ class FaultNemesis:
         # Faults conflict if they change the same setting. Two of them may share the network only if their links are
         # known to differ.
         slot = runner.kind.slot
-        conflicting = [other for other in others if slot and other.kind.slot == slot]
+        conflicting = [other for other in others if slot and other.kind.slot == slot and not _replaces(runner, other)]
         has_exact_links = isinstance(runner.fault, Partition) and runner.fault.exact_links is not None
         if conflicting and runner.kind.sets_links and not has_exact_links:
             return op.fail(f"in-force: {conflicting[0].name} is not healed yet")
@@ -379,6 +381,14 @@ def _with_crash_point(completion: Op, runner: FaultRunner, trigger_node: str | N
     fields = {"crash_point": crash_point, "detail": detail}
     runner.active |= fields
     return replace(completion, value={**completion.value, **fields})
+
+
+def _replaces(runner: FaultRunner, other: FaultRunner) -> bool:
+    """Whether a partition takes over from an earlier one without a gap, in which a lagging node would catch up."""
+    new = runner.context.planned
+    old = other.context.planned
+    are_partitions = isinstance(runner.fault, Partition) and old.kind == new.kind
+    return are_partitions and old.scenario == new.scenario and old.until == "last"
 
 
 def _occupies_nodes(kind: FaultKind) -> bool:

@@ -66,7 +66,8 @@ class Partition:
 
     async def inject(self, nodes: Nodes) -> Evidence:
         links = self._links_with_power()
-        await self._net.cut(self.links)
+        self._context.blocked[self] = self.links
+        await self._net.cut([*self.links, *(link for link in self._list_other_links() if link not in self.links)])
         filters = self._context.cluster.net
         if isinstance(filters, ReadsFilters):
             return await self._verify_by_filters(filters, links)
@@ -83,11 +84,10 @@ class Partition:
             raise NotNow("every cut link has an end without power")
         filters = self._context.cluster.net
         if not isinstance(filters, ReadsFilters):
-            await self._net.heal()
-            return await self._probe_healed(links)
+            return await self._probe_healed(await self._unblock(links))
 
         figures = await self._end_probes()
-        await self._net.heal()
+        links = await self._unblock(links)
         blocked = await filters.read_blocked_links({destination for _, destination in links})
         still_blocked = [link for link in links if link in blocked]
         if still_blocked:
@@ -96,6 +96,16 @@ class Partition:
             return Evidence(f"the packet filters pass all {len(links)} links again", proven=True)
         healed = await self._probe_healed(links)
         return Evidence(healed.text, proven=healed.proven, figures=figures)
+
+    def _list_other_links(self) -> list[Link]:
+        return [link for other, links in self._context.blocked.items() if other is not self for link in links]
+
+    async def _unblock(self, links: Sequence[Link]) -> list[Link]:
+        """Remove this partition. Returns those of `links` that no other partition blocks."""
+        remaining = self._list_other_links()
+        self._context.blocked.pop(self, None)
+        await (self._net.cut(remaining) if remaining else self._net.heal())
+        return [link for link in links if link not in remaining]
 
     async def _verify_by_filters(self, filters: ReadsFilters, links: Sequence[Link]) -> Evidence:
         """Read the kernel's rules back. If no partition of this type has been probed yet, also start probes."""

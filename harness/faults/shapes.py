@@ -48,7 +48,7 @@ def sample_shape(kind: str, nodes: Sequence[str], targets: Sequence[str], random
     - isolate: the targets against all others; each node alone if all are targets; a random node if none is.
     - majorities-ring: every node sees a majority, and no two see the same one.
     - bridge: two halves that are connected only through one node, the first target.
-    - mute: no node hears the targets.
+    - mute: the targets cannot send.
     - deaf: the targets hear no other node.
     - one-way: mute or deaf, at random.
 
@@ -121,8 +121,8 @@ def _block_one_way(nodes: Sequence[str], targets: Sequence[str], *, deaf: bool) 
     outgoing = tuple(product(targets, others))
     if deaf:
         incoming = tuple((other, target) for target, other in outgoing)
-        return Shape(nodes=targets, detail=f"{' '.join(targets)} cannot hear", links=incoming)
-    return Shape(nodes=targets, detail=f"no node hears {' '.join(targets)}", links=outgoing)
+        return Shape(nodes=targets, detail=f"{' '.join(targets)} cannot receive", links=incoming)
+    return Shape(nodes=targets, detail=f"{' '.join(targets)} cannot send", links=outgoing)
 
 
 def _build_bridge(nodes: Sequence[str], middle: str, others: Sequence[str]) -> Shape:

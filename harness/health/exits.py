@@ -39,7 +39,7 @@ AFTER_UPGRADE: Final = "After the upgrade, "
 DAMAGES_MAX: Final = 2
 """How many torn files or unsynced directories a sentence names."""
 QUOTE_MAX: Final = 270
-"""How many characters to quote from the end of a log. The terminal report would truncate a longer quote."""
+"""How many characters to quote from the end of a log."""
 
 EXITED: Final = AnomalyKind(
     name=SERVER_EXIT,

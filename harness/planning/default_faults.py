@@ -11,38 +11,23 @@ from __future__ import annotations
 from collections.abc import Collection, Set
 from typing import Final
 
+from msgspec import UNSET
 from msgspec.structs import replace
 
 from splitbrain.harness.faults.catalogue import find_fault
-from splitbrain.harness.faults.schedule.scenarios import SCENARIOS, find_scenario, list_feasible
+from splitbrain.harness.faults.schedule.failovers import can_fail_over, choose_wait_s
+from splitbrain.harness.faults.schedule.scenarios import SCENARIOS, choose_scenarios, find_scenario
 from splitbrain.harness.planning.plan_guarantees import find_guaranteed, may_kill_all
 from splitbrain.harness.planning.test import Test
 from splitbrain.interfaces.protocols import CLIENTS
 from splitbrain.plan import Plan
-from splitbrain.plan.plan import FAULT_FIELDS
+from splitbrain.plan.plan import FAULT_FIELDS, TIMING_FIELDS
 
 NEEDED: Final = ("partition", "kill")
 """A default run that cannot inject these would test little. It is rejected, with advice."""
 KINDS: Final = (*NEEDED, "pause", "clock-skew", "power")
 CLIENT_KINDS: Final = ("lost-response", "lost-request", "client-delay", "client-reset")
 """The default where servers are only known by their addresses."""
-FIRST_SCENARIOS: Final = (
-    "mute-services",
-    "partition-services",
-    "partition-leader",
-    "kill-leader",
-    "clock-in-partition",
-    "partition-follower",
-    "power-all",
-    "deaf-leader",
-    "pause-leader",
-    "kill-all-after-partition",
-    "lagging-successor",
-    "restart-voter",
-    "lost-replies",
-    "partition-successors",
-)
-"""The scenarios that come first, because a run has time for about a dozen. Each provokes a different bug."""
 
 
 def names_faults(fields: Collection[str]) -> bool:
@@ -90,24 +75,23 @@ def with_default_faults(test: Test, available: Collection[str]) -> Plan:
         if gives_up_guarantees:
             kinds.remove("power")
 
-    scenarios = _choose_scenarios(kinds, nodes=plan.nodes, keeps_data=may_kill_all(test), has_roles=plan.has_roles)
+    scenarios = choose_scenarios(kinds, nodes=plan.nodes, keeps_data=may_kill_all(test), has_roles=plan.has_roles)
     used_kinds = {kind for name in scenarios for kind in SCENARIOS[name].kinds}
     nemesis = tuple(kind for kind in kinds if kind in used_kinds)
     return replace(plan, scenarios=scenarios, nemesis=nemesis, combine=True)
 
 
-def _choose_scenarios(kinds: Collection[str], *, nodes: int, keeps_data: bool, has_roles: bool) -> tuple[str, ...]:
-    """Return the scenarios of the table that the system should survive, the most useful ones first."""
-    feasible = list_feasible(kinds, nodes=nodes, keeps_data=keeps_data, has_roles=has_roles)
-    feasible = [name for name in feasible if name in SCENARIOS]
-    preferred = list(FIRST_SCENARIOS)
-    if not keeps_data:
-        preferred.insert(0, "partition-then-kill")  # the only kill that such a system must survive
-    if has_roles:
-        preferred.insert(1, "kill-all")  # a scenario for services takes long, and a short run should kill, too
-    first = [name for name in preferred if name in feasible]
-    others = [name for name in feasible if name not in preferred]
-    return (*first, *others)
+def with_failovers(test: Test, fields: Collection[str]) -> Plan:
+    """Return the test's plan with the failover schedule, unless the user's `fields` or the system set other faults."""
+    plan = test.plan
+    lifecycle = test.system.lifecycle
+    is_tuned = not {*fields, *test.system.defaults}.isdisjoint({"scenarios", *TIMING_FIELDS})
+    is_wanted = not is_tuned if plan.failovers is UNSET else plan.failovers
+    if not is_wanted or not can_fail_over(plan, lifecycle):
+        return plan
+    if "time_limit_s" in fields or "failover_wait_s" in fields:
+        return replace(plan, failovers=True)
+    return replace(plan, failovers=True, failover_wait_s=choose_wait_s(plan, lifecycle))
 
 
 def without_clock_faults(plan: Plan) -> Plan | None:

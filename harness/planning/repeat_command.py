@@ -6,11 +6,13 @@ import shlex
 from pathlib import Path
 from typing import Any, Final
 
+from msgspec import UNSET
 from msgspec.structs import replace
 
 from splitbrain.base import registry
 from splitbrain.base.errors import PlanError
 from splitbrain.harness.clients.urls import is_url
+from splitbrain.harness.faults.schedule.failovers import can_fail_over, choose_wait_s
 from splitbrain.harness.planning.plan_guarantees import uses_data_directory
 from splitbrain.harness.planning.resolve import find_level
 from splitbrain.harness.planning.selection import select
@@ -18,7 +20,7 @@ from splitbrain.harness.planning.spec import find_changed_fields, find_unused
 from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.plan import Plan
 from splitbrain.plan.flags import FLAGS, THRESHOLDS, format_flag
-from splitbrain.plan.plan import FAULT_FIELDS, Fields
+from splitbrain.plan.plan import FAULT_FIELDS, TIMING_FIELDS, Fields
 
 FROM_FILE: Final = "splitbrain run plan.json"
 
@@ -37,6 +39,9 @@ def repeat_command(plan: Plan) -> str:
     try:
         selection = select(_without_login(plan))
         changed = find_changed_fields(selection)
+        lifecycle = selection.system.with_lifecycle(plan.options).lifecycle
+        if plan.failovers is False or plan.failover_wait_s not in (UNSET, choose_wait_s(plan, lifecycle)):
+            return FROM_FILE  # no flag sets these
         has_own_level = plan.level not in ("", find_level(replace(plan, level=""), selection))
         knows_faults = all(registry.has("faults", name) for name in plan.nemesis)
         if has_own_level or (knows_faults and find_unused(changed, selection)):
@@ -45,7 +50,13 @@ def repeat_command(plan: Plan) -> str:
         return FROM_FILE
 
     plan = plan.masked()
-    settings = {FLAGS[name]: getattr(plan, name) for name in _list_needed_fields(plan, changed)}
+    needed = _list_needed_fields(plan, changed)
+    if plan.failovers and not plan.failover_wait_s:
+        needed.append("time_limit_s")  # otherwise the run might grow
+    is_tuned = bool(plan.scenarios) or not {*needed, *selection.system.defaults}.isdisjoint(TIMING_FIELDS)
+    if not plan.failovers and not is_tuned and can_fail_over(plan, lifecycle):
+        needed.append("interval_s")  # otherwise it would get the failover schedule
+    settings = {FLAGS[name]: getattr(plan, name) for name in needed}
     for name, (flag, _) in THRESHOLDS.items():
         settings[flag] = getattr(plan.thresholds, name)
     for option in selection.options:
@@ -81,6 +92,8 @@ def _list_needed_fields(plan: Plan, changed: Fields) -> list[str]:
         needed.add("workload")
     if "server" in plan.options and not uses_data_directory(plan):
         needed.add("nemesis")  # a server that keeps no data is killed only on request
+    if plan.failovers:
+        needed = needed.difference(TIMING_FIELDS) | {"nemesis"}
     if plan.scenarios:
         needed -= set(FAULT_FIELDS)  # naming one would replace the default scenarios
     return ["on", "seed", *(name for name in FLAGS if name in needed)]

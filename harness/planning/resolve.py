@@ -19,8 +19,10 @@ from splitbrain.harness.clients.fresh_keys import UNSUPPORTED
 from splitbrain.harness.clients.programs import CLIENT, ProgramClients
 from splitbrain.harness.clients.urls import find_url_clients, is_url
 from splitbrain.harness.faults.catalogue import (
+    find_fault,
     validate_names,
 )
+from splitbrain.harness.faults.clock import explain_unbounded
 from splitbrain.harness.faults.schedule.validation import check_programs, check_targets
 from splitbrain.harness.faults.targets import with_nodes_for_services
 from splitbrain.harness.planning import plan_guarantees
@@ -30,12 +32,14 @@ from splitbrain.harness.planning.default_faults import (
     drop_unrequested_kills,
     names_faults,
     with_default_faults,
+    with_failovers,
 )
 from splitbrain.harness.planning.selection import Selection, fill_in_options
 from splitbrain.harness.planning.test import Test
 from splitbrain.harness.products.custom_server import CustomServer
 from splitbrain.harness.products.placeholders import reject_in_client
 from splitbrain.interfaces.clients import ClientFactory
+from splitbrain.interfaces.lifecycle import LIMIT_S_MAX
 from splitbrain.interfaces.options import unprefix_options
 from splitbrain.interfaces.system import System
 from splitbrain.plan import Plan
@@ -92,6 +96,7 @@ def resolve(selection: Selection, survey: Survey) -> Test:
     )
     if selection.given is not None:
         test = replace(test, plan=_choose_faults(test, selection.given, survey))
+        test = replace(test, plan=with_failovers(test, selection.given))
     _check_fit(test)
     return test
 
@@ -187,6 +192,8 @@ def _check_numbers(plan: Plan) -> None:
         maximum = MAXIMA.get(name, int(LONGEST_S))
         if value > maximum:
             raise PlanError(f"{FLAGS[name]} can be at most {maximum:,}, not {value:,.12g}.")
+    if not 0 <= (plan.failover_wait_s or 0) <= LIMIT_S_MAX:
+        raise PlanError(f"The plan's failover_wait_s must be from 0 to {LIMIT_S_MAX:,}, not {plan.failover_wait_s!r}.")
     for name in THRESHOLDS:
         bound = getattr(plan.thresholds, name)
         max_bound = 1 if name == "success_share_min" else LONGEST_S
@@ -227,3 +234,6 @@ def _check_fit(test: Test) -> None:
     check_programs(plan, test.system)
     validate_names(plan)
     check_targets(plan, workload.operations)
+    for name in plan.nemesis:
+        if reason := explain_unbounded(find_fault(name), plan):
+            raise PlanError(f"Remove {name} from --nemesis: {reason}.")

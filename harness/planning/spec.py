@@ -46,7 +46,12 @@ def _uses_rate(run: RunTraits) -> bool:
 
 
 UNLISTED: Final = Condition("a plan without a list of `faults`", lambda run: run.plan.faults is None)
-SAMPLED: Final = (UNLISTED, FAULTS, Condition("a plan without `scenarios`", lambda run: not run.plan.scenarios))
+SAMPLED: Final = (
+    UNLISTED,
+    FAULTS,
+    Condition("a plan without `scenarios`", lambda run: not run.plan.scenarios),
+    Condition("a plan without `failovers`", lambda run: not run.plan.failovers),
+)
 TARGETED: Final = Condition("a --target other than none", lambda run: run.plan.target != "none")
 PCT: Final = Condition("--world scheduler=pct", lambda run: run.plan.world.get("scheduler") == "pct")
 GENERATED: Final = Condition("a plan without a list of `operations`", lambda run: run.plan.operations is None)

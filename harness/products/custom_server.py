@@ -54,6 +54,8 @@ PORT_MAX: Final = 65535
 LEADER_COMMAND_TIMEOUT_S: Final = 3.0
 STRAGGLER_WAIT_S: Final = 0.5
 """Once most nodes have responded to the leader command, the others get this long. A paused node would take seconds."""
+RIVAL_WAIT_S: Final = 0.1
+"""Once most nodes name one leader, the others get this long. One of them may claim to be the leader too."""
 NO_LEADER: Final = "none"
 """The leader command of a system without a leader."""
 ROLE: Final = re.compile(r"""\W*(?:(?:role|mode|state|(?:is.?)?leader)\W*[:=]\W*)?([a-z]+)\W*""", re.IGNORECASE)
@@ -359,8 +361,10 @@ class CustomServer(System):
         output = ""
         pending = set(tasks.values())
         try:
-            while pending and not _has_majority(answers, len(commands)):
+            while pending:
                 timeout_s = STRAGGLER_WAIT_S if 2 * len(answers) > len(commands) else None
+                if _has_majority(answers, len(commands)):
+                    timeout_s = RIVAL_WAIT_S
                 done, pending = await asyncio.wait(pending, timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
                 if not done:
                     break

@@ -19,8 +19,8 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import Callable, Mapping
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, Final, NamedTuple, Protocol
 
 import msgspec
@@ -28,7 +28,8 @@ import msgspec
 from splitbrain.base.blocking_calls import call
 from splitbrain.base.clock import sleep_s
 from splitbrain.base.words import shorten_message
-from splitbrain.history.op import Op, Version
+from splitbrain.history.functions import may_write
+from splitbrain.history.op import CLAIMS, Op, Version
 from splitbrain.history.reasons import Reason
 from splitbrain.history.scans import SCANS, WRITES, select_rows
 from splitbrain.interfaces.clients import SLOW_REQUEST
@@ -91,12 +92,17 @@ class KeyValue(System):
             and version by key. Its `commit` takes any number of additional arguments (first, last, version), and writes
             only if no key in such a range has a higher version. So versions must grow across all keys. It deletes a
             key whose text is None.
+        claims: The nodes that claimed to be leaders when they were last asked.
+        abandoned: The calls that clients have given up on. Each has its server, and is done once it has returned.
     """
 
     operations = frozenset({"read", "write", "cas", "append", "add", "remove", "contains", "increment", SLOW_REQUEST})
     follows_node = True
     compares_by_reading = True
+    keeps_sessions = True
     has_versions: bool = True
+    claims: frozenset[str] = frozenset()
+    abandoned: Sequence[tuple[str, Future[Any]]] = ()
 
     def connect(self, node: Any, options: Mapping[str, Any], timeout_s: float) -> Any:
         """Connect to `node` with the run's `options`, and return a `Store`. Calls should end within `timeout_s`.
@@ -108,6 +114,19 @@ class KeyValue(System):
     def classify_error(self, error: BaseException) -> Reason | None:
         """Return the reason for a driver's exception, from its class or its code; None if no reason fits."""
         return Reason.TIMEOUT if isinstance(error.__context__, TimeoutError) else None
+
+    def on_event(self, event: Op) -> None:
+        """Follow the claims. Forget abandoned calls when a fault ends, or when their server acknowledges a write."""
+        if event.f == CLAIMS:
+            self.claims = frozenset(event.value["nodes"])
+        elif event.stops:
+            self.abandoned = ()
+        elif self.abandoned and event.type == "ok" and may_write(event):
+            self.abandoned = [(node, closed) for node, closed in self.abandoned if node != event.node]
+
+    def count_hanging(self, node: str) -> int:
+        """Count the abandoned calls that still hold a connection to a node."""
+        return sum(server == node and not closed.done() for server, closed in self.abandoned)
 
     def client(self, cluster: Cluster, home: str, options: Mapping[str, Any], seed: int) -> KeyValueClient:
         return KeyValueClient(self, self.members_of(cluster), home, options)
@@ -133,6 +152,8 @@ class KeyValueClient:
         self._pauses = Pauses(options, self._timeout_s)
         self._switches_nodes = bool(options.get("hops"))
         self._stores: dict[tuple[str, bool], Any] = {}  # by the arguments of `_connect`
+        self._claims = product.claims  # as of the last operation
+        self._busy_store: Any = None  # that of the latest operation
         self._connect_after_s: dict[str, float] = {}  # by each node that was not reached, on the loop's clock
         self._threads = self._make_thread()
         self._is_writing = False  # whether a write may be on its way, so that an error makes it indeterminate
@@ -142,9 +163,11 @@ class KeyValueClient:
         node = op.node or self._home
         store = None
         self._is_writing = False
+        self._follow_claims()
         try:
             async with asyncio.timeout(self._timeout_s):
                 store = await self._connect(node, is_node_chosen=op.node is not None and self._switches_nodes)
+                self._busy_store = store
                 perform = getattr(self, "_" + op.f.replace("-", "_"))
                 completion: Op = await perform(op, store)
             return msgspec.structs.replace(completion, node=getattr(store, "served_by", node))
@@ -301,6 +324,17 @@ class KeyValueClient:
 
     # ── connections ──────────────────────────────────────────────────────────────────────────────────────────────────
 
+    def _follow_claims(self) -> None:
+        """Reconnect to a node that has begun to claim leadership, if its store may send operations elsewhere.
+
+        Stores try their own node first. So in a split brain, both primaries have clients.
+        """
+        promoted = self._product.claims - self._claims
+        self._claims = self._product.claims
+        for (node, is_node_chosen), store in list(self._stores.items()):
+            if node in promoted and hasattr(store, "served_by"):
+                _close_store(self._stores.pop((node, is_node_chosen)), self._threads)
+
     async def _connect(self, node: str, *, is_node_chosen: bool) -> Any:
         """Return a cached connection to a node. `is_node_chosen` means that a session switches to this node."""
         if (node, is_node_chosen) not in self._stores:
@@ -323,19 +357,27 @@ class KeyValueClient:
         return ThreadPoolExecutor(1, thread_name_prefix=f"{self._product.name}-client")
 
     def _drop_connections(self) -> None:
-        """Forget all connections. Their thread may still wait for a response; it closes them when it is done."""
-        stores = self._stores
-        self._stores = {}
-        threads = self._threads
+        """Close all connections. One may still wait for a response; its thread closes it when that has come."""
+        busy_thread = self._threads
         self._threads = self._make_thread()
-        for store in stores.values():
-            if asyncio.iscoroutinefunction(store.close):
-                closing = asyncio.ensure_future(store.close())
-                # Retrieve any exception, so that asyncio does not log it.
-                closing.add_done_callback(lambda done: done.cancelled() or done.exception())
-            else:
-                threads.submit(store.close)
-        threads.shutdown(wait=False)
+        for (node, _), store in self._stores.items():
+            if store is not self._busy_store:
+                _close_store(store, self._threads)
+            elif closed := _close_store(store, busy_thread):
+                hanging = [(server, other) for server, other in self._product.abandoned if not other.done()]
+                self._product.abandoned = [*hanging, (getattr(store, "served_by", node), closed)]
+        self._stores = {}
+        busy_thread.shutdown(wait=False)
+
+
+def _close_store(store: Any, thread: ThreadPoolExecutor) -> Future[Any] | None:
+    """Begin to close a store. If that happens on `thread`, return its future."""
+    if not asyncio.iscoroutinefunction(store.close):
+        return thread.submit(store.close)
+    closing = asyncio.ensure_future(store.close())
+    # Retrieve any exception, so that asyncio does not log it.
+    closing.add_done_callback(lambda done: done.cancelled() or done.exception())
+    return None
 
 
 def reads_own_node(options: Mapping[str, Any]) -> bool:

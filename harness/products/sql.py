@@ -51,6 +51,9 @@ NO_TABLE: Final = ("42P01", "42S02")
 UNKNOWN: Final = "40003"
 """The server does not know whether the statement happened. All other codes of class 40 are rollbacks."""
 
+HANGING_MAX: Final = 10
+"""A server gets no more writes while this many hang, as commits do without a synchronous standby. Each of them holds a
+connection, and cancelling one would commit it locally."""
 PREPARE_S: Final = 10.0
 READ_REPLICA_S: Final = 2.0
 LEVELS: Final = ("read-committed", "repeatable-read", "serializable")
@@ -218,6 +221,8 @@ class SqlStore:
         """Yield a connection inside a transaction, and commit it after the block."""
         on_replica = self._reads_replica and is_read_only
         connection = self._connect(writable=not on_replica)
+        if not is_read_only:
+            self._limit_hanging_writes()
         if on_replica:
             level = "REPEATABLE READ"
         else:
@@ -275,12 +280,17 @@ class SqlStore:
 
     def _execute(self, statement: str, parameters: Sequence[Any]) -> Any:
         connection = self._connect(writable=True)
+        self._limit_hanging_writes()
         try:
             return connection.execute(statement, parameters)
         except Exception as error:
             if _sqlstate(error) == READ_ONLY:  # the primary has moved
                 self.close()
             raise self._classify(error) from error
+
+    def _limit_hanging_writes(self) -> None:
+        if self._product.count_hanging(self.served_by) >= HANGING_MAX:
+            raise Refused(f"not sent, because {HANGING_MAX} earlier requests to {self.served_by} still hang")
 
     def _commit(self, connection: Any) -> None:
         try:

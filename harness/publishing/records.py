@@ -100,7 +100,8 @@ def make_record(run: Run, plan: Plan, result: Result, counterexample: Counterexa
         caveats=result.caveats,
         failovers=result.failovers,
         findings=tuple(_list_findings(result)),
-        symptoms=tuple(symptom.kind.name for symptom in result.symptoms),
+        symptoms=tuple(symptom.kind.name for symptom in result.descriptions),
+        title=result.titles[0].finding.headline if result.titles else "",
         seed=plan.seed,
         decided=0 if why_undecided else 1,
         nightly=nightly,
@@ -196,7 +197,16 @@ def variant_of(plan: Plan) -> dict[str, Setting]:
     defaults = msgspec.structs.asdict(Plan())
     variant: dict[str, Setting] = {"system": short_name(plan.system)}
     for name, value in msgspec.structs.asdict(plan).items():
-        is_omitted = name in ("name", "system", "workload", "on", "seed", *DISTINGUISHING_FIELDS)
+        is_omitted = name in (
+            "name",
+            "system",
+            "workload",
+            "on",
+            "seed",
+            "failovers",
+            "failover_wait_s",
+            *DISTINGUISHING_FIELDS,
+        )
         if not is_omitted and isinstance(value, Setting) and value != defaults[name]:
             variant[name] = value
     if plan.scenarios:

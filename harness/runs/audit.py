@@ -7,6 +7,8 @@
     diverged     it shows later writes, but differs. It gets `CONFIRM_S`, or time for a repair if writes are unordered
     behind       as long as a recovery may take, counted from its last progress unless that limit is set
 
+The first scenario waits until the replicas show a write.
+
 The next scenario waits for an audit, but only `HOLD_S` for a replica that lags. The audit continues until a fault
 begins, and the next audit resumes its open differences. Its reads and writes are not part of the history.
 """
@@ -14,6 +16,8 @@ begins, and the next audit resumes its open differences. Its reads and writes ar
 from __future__ import annotations
 
 import asyncio
+import logging
+import math
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Collection, Hashable, Mapping, Sequence
 from contextlib import asynccontextmanager
@@ -23,6 +27,8 @@ from typing import TYPE_CHECKING, Any, Final
 from msgspec.structs import replace
 
 from splitbrain.base.redaction import redact_report
+from splitbrain.base.words import join_words
+from splitbrain.harness.clients.urls import UrlClients
 from splitbrain.harness.health.node_exemptions import may_stay_down
 from splitbrain.harness.planning.test import Test
 from splitbrain.harness.runs.background import run_in_background
@@ -178,7 +184,8 @@ class Auditor:
         self._gap_s = GAP_S if reads_own_copy or self._moves_leader else ORDINARY_READS_GAP_S
         self._reader: Reader = ClientReader(self._clients, read_f, workload.header(plan).model)
         if factory.has_replica_method("read_replica"):
-            self._reader = ProductReader(factory, system.members_of(cluster), options, key_prefix)
+            members = factory.members_of(cluster) if isinstance(factory, UrlClients) else system.members_of(cluster)
+            self._reader = ProductReader(factory, members, options, key_prefix)
         # Eventual consistency applies to every node, even one that has shown no data yet.
         are_all_replicas = reads_own_copy or EVENTUAL in plan.check
         replicas = set(cluster.nodes if are_all_replicas else ())
@@ -264,6 +271,9 @@ class Auditor:
         return fault_windows(self._fault_events)
 
     async def _audit_whenever_woken(self, hold: Callable[[bool], None]) -> None:
+        hold(True)
+        await self._wait_for_replication()
+        hold(False)
         if not self._comparer.replicas:
             await self._find_replicas()
         while not self._has_finding():
@@ -282,6 +292,34 @@ class Auditor:
             if not self._auditing.cancelled():
                 self._auditing.result()
                 await asyncio.sleep(self._gap_s)
+
+    async def _wait_for_replication(self) -> None:
+        """Wait until the replicas show an acknowledged write, or until the first fault, which waits only so long.
+
+        A server may listen before it has joined the cluster. A node that is not known to be a replica need not respond.
+        """
+        waiting = list(self._cluster.nodes)
+        item = None
+        warn_s = self._now_s() + HOLD_S
+        while waiting and not any(event.starts for event in self._fault_events):
+            await asyncio.sleep(FIRST_POLL_S if item is None else POLL_S_MAX / 2)
+            item = item or self._changes.written
+            if item is None:
+                continue
+            responses = await asyncio.gather(*(self._reader.read(node, [item]) for node in waiting))
+            waiting = [node for node, values in zip(waiting, responses, strict=True) if self._lacks(node, values)]
+            if not any(values and values[0] for values in responses) and len(responses) == len(self._cluster.nodes):
+                item = None  # it may have been deleted
+            if waiting and self._now_s() > warn_s:
+                warn_s = math.inf
+                logging.getLogger("schedule").warning("Waiting for a write to reach %s.", join_words(waiting))
+        await self._clients.close()
+
+    def _lacks(self, node: str, values: Sequence[str | None] | None) -> bool:
+        if values is not None:
+            return values[0] is None
+        reads_only_leader = self._moves_leader or self._factory.has_replica_method("make_leader")
+        return node in self._comparer.replicas and not reads_only_leader
 
     async def _find_replicas(self) -> None:
         """Find the nodes that hold a copy of the data, before a fault can destroy it."""

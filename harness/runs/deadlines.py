@@ -34,7 +34,7 @@ QUERY_S: Final = 30.0
 def limit_main_phase_s(plan: Plan, lifecycle: Lifecycle) -> float:
     """Overtime can double the time limit (`schedule/overtime.py`), and an upgrade stops one node after another."""
     stops_s = plan.nodes * lifecycle.stop.seconds
-    return 2 * plan.time_limit_s + plan.op_timeout_s + MAIN_PHASE_SLACK_S + stops_s + _limit_slow_faults_s(plan)
+    return 2 * plan.extended_limit_s + plan.op_timeout_s + MAIN_PHASE_SLACK_S + stops_s + _limit_slow_faults_s(plan)
 
 
 def limit_healing_s(plan: Plan) -> float:

@@ -14,6 +14,7 @@ from splitbrain.generator.timing import rush_at_faults
 from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.faults.schedule.operations import build_final_script, build_main_script
 from splitbrain.harness.faults.schedule.overtime import HealImmediately, WithOvertime
+from splitbrain.harness.faults.schedule.pacing import to_ns
 from splitbrain.harness.faults.schedule.recording import build_exact_plan
 from splitbrain.harness.faults.schedule.script import FaultScript
 from splitbrain.harness.faults.targets import SPARED, VOTER
@@ -101,14 +102,16 @@ def _build_main_generator(run: Controls) -> Generator:
     script = run.script
     takes_real_time = not run.test.environment.is_simulated
     sampled_kinds: frozenset[str] = frozenset()
-    if plan.faults is None:
-        sampled_kinds = frozenset(fault.kind for fault in script.faults if fault.is_timed)
+    if plan.faults is None:  # the default scenarios may leave out a type
+        sampled_kinds = frozenset(fault.kind for fault in script.faults if fault.is_timed or not plan.scenarios)
+    waits_ns = {index: to_ns(fault.wait_s) for index, fault in enumerate(script.faults) if fault.wait_s}
     generator = WithOvertime(
         limited=time_limit(plan.time_limit_s, either(_build_client_generator(run.test, script), script)),
         missing=sampled_kinds,
         awaits_injection=takes_real_time,
         awaits_upgrade=bool(plan.upgrade_options),
         before_follow_ups=script.find_before_follow_ups() if takes_real_time else frozenset(),
+        failover_waits_ns=waits_ns if plan.failover_wait_s else {},
     )
     if takes_real_time and not (script.has_triggers or plan.watch_files or plan.upgrade_options):
         # This saves the time until the clients that a fault blocks have timed out.

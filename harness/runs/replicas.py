@@ -71,11 +71,13 @@ class Changes:
     Attributes:
         changed_by: By item, the index of the invocation that last tried to change it. The latest comes last.
         example: The latest change that was acknowledged; None before the first.
+        written: An item of that change.
     """
 
     def __init__(self, *, by_element: bool) -> None:
         self.changed_by: dict[Item, int] = {}
         self.example: Op | None = None
+        self.written: Item | None = None
         self._by_element = by_element
         self._running: dict[int | str, list[Item]] = {}  # by process
         self._touched_at: dict[Item, int] = {}
@@ -94,6 +96,7 @@ class Changes:
         self._touched_at.update(dict.fromkeys(items, event.index))
         if items and event.type == "ok":
             self.example = event
+            self.written = items[0]
 
     def select_untouched(self, items: Collection[Item], since: int) -> list[Item]:
         """Select the items that no client has been changing from the event with the index `since` on."""

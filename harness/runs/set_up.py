@@ -14,10 +14,12 @@ from splitbrain.harness.clients.urls import is_program
 from splitbrain.harness.faults.leaders import Leaders
 from splitbrain.harness.faults.nemesis import HEAD_START_S, FaultNemesis
 from splitbrain.harness.faults.not_tested import describe_not_tested, list_not_tested
+from splitbrain.harness.faults.schedule.failovers import can_fail_over, sample_failovers
 from splitbrain.harness.faults.schedule.sampling import sample_faults
 from splitbrain.harness.faults.schedule.script import FaultScript
 from splitbrain.harness.faults.schedule.triggers import ELECTED
 from splitbrain.harness.planning.default_faults import without_clock_faults
+from splitbrain.harness.planning.plan_guarantees import may_kill_all
 from splitbrain.harness.planning.test import Test
 from splitbrain.harness.runs.controls import Controls
 from splitbrain.harness.runs.deadlines import QUERY_S, READY_GRACE_S, deadline, limit_fault_s
@@ -35,6 +37,7 @@ from splitbrain.interfaces.clients import LARGE_VALUE
 from splitbrain.interfaces.environment_kind import Environment
 from splitbrain.interfaces.protocols import Client, Cluster, MayMissPrograms, Traced
 from splitbrain.plan import Plan
+from splitbrain.plan.script import PlannedFault
 from splitbrain.randomness.streams import Streams
 
 
@@ -93,7 +96,7 @@ class SetUp:
         first_leader = (await self.test.cluster_status(cluster)).leader if script.has_triggers else None
 
         recorder = self._open_history()
-        recorder.listeners += [holders.event, nemesis.phases.on_event]
+        recorder.listeners += [holders.event, nemesis.phases.on_event, self.test.clients.on_event]
         if conditions := self.test.clients.derived_conditions:
             recorder.record(Op(process=NEMESIS, type="info", f=DERIVED_CONDITIONS, value=conditions))
         servers.begin()
@@ -176,9 +179,16 @@ class SetUp:
     def _build_fault_script(self, streams: Streams) -> FaultScript:
         plan = self.test.plan
         is_real = not self.test.environment.is_simulated  # only then does it take time to inject and to heal a fault
+        lifecycle = self.test.system.lifecycle
+        if self.is_driven:
+            faults: Sequence[PlannedFault] = ()
+        elif plan.failovers and can_fail_over(plan, lifecycle):
+            faults = sample_failovers(plan, lifecycle, streams.stream("schedule"), keeps_data=may_kill_all(self.test))
+        else:
+            faults = sample_faults(plan, streams, is_real=is_real)
         return FaultScript.of(
-            () if self.is_driven else sample_faults(plan, streams, is_real=is_real),
-            self.test.system.lifecycle,
+            faults,
+            lifecycle,
             plan.time_limit_s,
             overlap=plan.combine,
             keeps_pauses=plan.faults is None and is_real,
@@ -212,6 +222,7 @@ class SetUp:
             op_timeout_s=plan.op_timeout_s,
             nemesis_timeout_s=limit_fault_s(plan, self.test.system.lifecycle),
             response_check=ResponseCheck(self.test.workload.header(plan)),
+            keeps_sessions=self.test.workload.switches_nodes and self.test.clients.keeps_sessions,
         )
         return interpreter
 

@@ -63,13 +63,16 @@ class FailingRun:
             if fault.is_timed:
                 faults.append(fault)
                 continue
-            pinned = replace(fault, after=None, scenario="", cue="started", until="", at_s=self.fault_starts_s[index])
+            pinned = replace(
+                fault, after=None, scenario="", cue="started", until="", wait_s=0.0, at_s=self.fault_starts_s[index]
+            )
             if fault.until:
                 pinned = replace(pinned, duration_s=self.fault_lengths_s[index])
             if fault.after is not None or fault.target in (SAME_NODE, SPARED):
                 pinned = replace(pinned, target=",".join(self.targets[index]) or "leader")
             faults.append(pinned)
-        return replace(self.exact, faults=tuple(faults))
+        may_overlap = self.exact.combine or any(fault.scenario for fault in self.exact.faults or ())
+        return replace(self.exact, faults=tuple(faults), combine=may_overlap)
 
 
 def locate_anomaly(exact: Plan, events: Sequence[Op], anomaly: Anomaly) -> FailingRun:

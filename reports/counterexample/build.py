@@ -22,10 +22,11 @@ from msgspec import ValidationError, convert
 from msgspec.structs import replace
 
 from splitbrain.base.memory import gc_paused
+from splitbrain.history.failovers import list_stale_claims
 from splitbrain.history.upgrades import find_upgrades
 from splitbrain.plan.plan import Service
 from splitbrain.reports.counterexample.faults import backdate_fault_ends
-from splitbrain.reports.counterexample.nodes import build_node_rows
+from splitbrain.reports.counterexample.nodes import build_node_rows, with_stale_claims
 from splitbrain.reports.counterexample.services import with_service_names
 from splitbrain.reports.counterexample.sources import CounterexampleSources
 from splitbrain.reports.counterexample.structure import (
@@ -88,6 +89,10 @@ def _build_node_rows(result: Result, sources: CounterexampleSources) -> dict[str
         names = sorted(affected_nodes | logging_nodes)
     upgrades = {} if sources.history is None else find_upgrades(sources.history.fault_events)
     rows = build_node_rows(names, sources.events, result.faults, result.duration_ns, upgrades)
+    has_logged_elections = any(event.kind == "elected" and event.log is not None for event in sources.events)
+    if sources.history is not None and not has_logged_elections:  # logs are more exact than polls
+        events = sources.history.fault_events
+        rows = tuple(with_stale_claims(row, list_stale_claims(events, row.node, result.duration_ns)) for row in rows)
     return {row.node: row for row in _with_service_names(rows, result)}
 
 

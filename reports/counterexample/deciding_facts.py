@@ -45,7 +45,7 @@ def list_deciding_facts(
             " that open, record it as info."
         )
 
-    if example.anomaly and "asked" in example.anomaly.certificate and not history.header.plan:
+    if example.anomaly and "asked" in example.anomaly.certificate:
         yield from _describe_session_fields(example, history)
 
     if not any(call.index < decisive.response for call in sources):
@@ -61,6 +61,8 @@ def _describe_session_fields(example: AnomalyExample, history: History) -> Itera
     clients = list(dict.fromkeys(call.client for call in own))
     if len(clients) > 1:
         yield f"{join_words(clients)} are in the same session, {format_call_value(operations.names[session])}."
+    if history.header.plan:
+        return
     if decisive.version and any(call.version and call.version > decisive.version for call in own):
         yield "The read has a lower version. If that field does not order the writes, add --names ignore=version."
 

@@ -3,7 +3,8 @@
 A node is the leader from "elected" until it steps down, follows another node or restarts. Once another node leads a
 newer generation, it counts as "replaced": it still acts as leader, and both may serve clients.
 
-Limitations: a node whose log names no election has only the leaderships that the harness saw, and is never "replaced".
+Limitations: a node whose log names no election has only the leaderships that the harness saw. It is "replaced"
+while the harness saw it claim to be the leader beside its successor.
 """
 
 from __future__ import annotations
@@ -139,6 +140,22 @@ def with_fault_starts(row: NodeRow, starts_ns: Mapping[str, int]) -> NodeRow:
             if fault.condition == "off" and role.stop_ns == fault.start_ns:
                 roles[position] = replace(role, stop_ns=start_ns)
     return replace(row, roles=tuple(roles), troubles=tuple(faults))
+
+
+def with_stale_claims(row: NodeRow, intervals_ns: Sequence[tuple[int, int]]) -> NodeRow:
+    """Show a node as "replaced" instead of "follower" in these (start, stop) intervals, which must be sorted."""
+    roles = []
+    for role in row.roles:
+        from_ns = role.start_ns
+        for claim_start_ns, claim_stop_ns in intervals_ns if role.state == "follower" else ():
+            start_ns = max(claim_start_ns, from_ns)
+            stop_ns = min(claim_stop_ns, role.stop_ns)
+            if start_ns < stop_ns:
+                roles.append(replace(role, start_ns=from_ns, stop_ns=start_ns))
+                roles.append(replace(role, state="replaced", start_ns=start_ns, stop_ns=stop_ns))
+                from_ns = stop_ns
+        roles.append(replace(role, start_ns=from_ns))
+    return replace(row, roles=tuple(role for role in roles if role.start_ns < role.stop_ns))
 
 
 def role_at(row: NodeRow | None, time_ns: int) -> RoleSpan | None:

@@ -27,12 +27,24 @@ from splitbrain.verdicts.verdict import Anomaly, Symptom, SymptomCase
 def regroup(
     groups: Sequence[AnomalyGroup], result: Result, operations: Operations, nodes: Mapping[str, NodeRow]
 ) -> tuple[list[AnomalyGroup], dict[str, Sequence[AnomalyExample]]]:
-    """Return the groups with those of the symptoms, and the examples of each symptom by the name of its group."""
+    """Return the groups with those of the titles and symptoms, and the examples of these by the group's name."""
     anomalies = [numbered.anomaly for numbered in list_anomalies(result)]
     groups_by_name = {group.name: group for group in groups}
     symptoms_by_name = {symptom.kind.name: symptom for _, symptom in reversed(list_symptoms(result.verdicts))}
     new_groups = []
     examples_by_name: dict[str, Sequence[AnomalyExample]] = {}
+    for title in result.titles:
+        finding = title.finding
+        if examples := list(_list_examples(operations, title.symptom, anomalies)):
+            group = AnomalyGroup(
+                name=finding.kind.name,
+                guarantee="".join(finding.guarantees[:1]),
+                checker=finding.checker,
+                guarantees=finding.guarantees,
+            )
+            group = _with_examples(_recount(group, finding), finding, examples, operations, nodes, result.duration_ns)
+            new_groups.append(group)
+            examples_by_name[group.name] = examples
     for finding in merge_symptoms(result):
         name = finding.kind.name
         symptom = symptoms_by_name.get(name)

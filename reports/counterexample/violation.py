@@ -20,7 +20,7 @@ from splitbrain.reports.counterexample.deciding_facts import (
 )
 from splitbrain.reports.counterexample.examples import AnomalyExample, choose_example, find_missed_writes
 from splitbrain.reports.counterexample.exchanges import describe_refusal, list_disturbed, list_http_exchanges
-from splitbrain.reports.counterexample.explanation import explain_example
+from splitbrain.reports.counterexample.explanation import SmallestExplanation, explain_example
 from splitbrain.reports.counterexample.faults import find_injections_ns
 from splitbrain.reports.counterexample.groups import group_anomalies, with_counterexample
 from splitbrain.reports.counterexample.links import build_links, describe_cycle, name_transactions
@@ -82,7 +82,10 @@ def explain_findings(result: Result, sources: CounterexampleSources, nodes: Mapp
         if worst_kind.witness == "missed change":
             groups[0] = with_counterexample(groups[0], example.decisive, nodes)
         relations = _relate(example, result, sources, history, nodes)
-        smallest = explain_example(relations, worst_kind, groups[0].keys, history.operations, sources.find_deviations)
+        smallest = SmallestExplanation(example)
+        if not result.titles:  # a title is the explanation
+            find = sources.find_deviations
+            smallest = explain_example(relations, worst_kind, groups[0].keys, history.operations, find)
         if smallest.example is not example:
             relations = _relate(smallest.example, result, sources, history, nodes)
         counterexample = _describe_example(relations, smallest.text, groups[0], result, history)
@@ -125,14 +128,14 @@ def _with_covered_writes(group: AnomalyGroup, sources: CounterexampleSources) ->
 
 
 def _find_group_kind(result: Result, group: AnomalyGroup) -> AnomalyKind:
-    for symptom in result.symptoms:
+    for symptom in result.descriptions:
         if symptom.kind.name == group.name:
             return symptom.kind
     return find_kind(group.name, group.guarantee, result.verdicts)
 
 
 def _explain_group(result: Result, group: AnomalyGroup) -> Why | None:
-    for finding in (*merge_symptoms(result), *result.findings):
+    for finding in (*(title.finding for title in result.titles), *merge_symptoms(result), *result.findings):
         if finding.kind.name == group.name:
             if finding.is_unclear:
                 reason = sanitize(finding.reason)

@@ -356,9 +356,12 @@ def _describe_findings(content: Content, numbered_anomalies: Sequence[NumberedAn
         is_shown_above = verdict.role == "guarantee" or (is_explained and verdict.role == "coverage")
         if verdict.answer == "unknown" and not is_shown_above:
             undecided.append((_format_title(sanitize(verdict.checker, NAME_LIMIT)), summarize_verdict(verdict)))
+    # The titles come first. They describe anomalies that the other groups count.
+    counted = counterexample.groups[len(content.result.titles) :] or counterexample.groups
     return {
-        "anomalies_total": sum(group.count for group in counterexample.groups),
-        "is_lower_bound": any(group.at_least for group in counterexample.groups),
+        "anomalies_total": sum(group.count for group in counted),
+        "anomaly_types": len(counted),
+        "is_lower_bound": any(group.at_least for group in counted),
         "groups": [_describe_group(group, numbered_anomalies, content) for group in counterexample.groups],
         "undecided": undecided,
         "levels": None if has_gaps else _describe_levels([*content.result.verdicts, *content.levels], content.result),

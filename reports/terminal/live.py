@@ -194,9 +194,9 @@ class LivePanel:
     def warn(self, text: str) -> None:
         """Print a warning above the panel. Safe to call from any thread.
 
-        Without a panel it is left to the log, unless it precedes the workload: it then concerns what is tested.
+        Without a panel it is left to the log, unless it precedes the workload, or says what the schedule waits for.
         """
-        if self._live is not None or self._phase in ("provision", "set up"):
+        if self._live is not None or self._phase in ("provision", "set up") or text.startswith("schedule: "):
             self._print(sanitize(text, PARAGRAPH_LIMIT), "yellow")
 
     def say(self, text: str) -> None:

@@ -120,6 +120,7 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         headline: The result in one sentence.
         reason: Why the run has no verdict, if so.
         caveat: The partial coverage of a hunt without a finding: "covered 4/33 fault scenarios"; else "".
+        title: The headline of its first `Title`, such as "Split brain"; "" if it has none.
         caveats, failovers: As in `Result`.
         findings: The anomaly types, the most serious first.
         symptoms: The names of further anomaly types, which follow from the findings.
@@ -148,6 +149,7 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     headline: str = ""
     reason: str = ""
     caveat: str = ""
+    title: str = ""
     caveats: tuple[str, ...] = ()
     failovers: int | None = None
     findings: tuple[RecordedAnomaly, ...] = ()

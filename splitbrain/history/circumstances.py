@@ -99,6 +99,13 @@ class ClusterStatus:
             leader = None
         return cls(leader, answers=answers)
 
+    @property
+    def claims(self) -> frozenset[str]:
+        """All nodes that report that they are a leader."""
+        if self.answers:
+            return frozenset(node for node, leader in self.answers.items() if leader == node)
+        return self.claimants if self.leader is None else self.claimants | {self.leader}
+
     def role(self, node: str, led_before: str | None = None) -> str:
         """Return a node's role; `led_before` is the previous leader."""
         if node == self.leader or any(node == shard.leader for shard in self.shards):

@@ -49,10 +49,13 @@ If there are several leaders, "leaders" has them all, each with the number of it
 is null, no node stands out, and leaders that were inferred before were wrong. "all_lead" is then true if the system
 itself reports that all nodes are leaders.
 """
+CLAIMS: Final = "claims"
+"""The `f` of the event that records a change in which nodes claim to be leaders, and which of these have a successor:
+`{"nodes": ["n1", "n2"], "replaced": ["n1"]}`."""
 CPU_LOAD: Final = "cpu-load"
 """The `f` of the event that records for which fraction of the main phase the CPUs of this machine were busy."""
 OBSERVATIONS: Final = frozenset(
-    {"server-exit", "overrun", "audit", "probe", "series", "end", CPU_LOAD, DERIVED_CONDITIONS}
+    {"server-exit", "overrun", "audit", "probe", "series", "end", CLAIMS, CPU_LOAD, DERIVED_CONDITIONS}
 )
 """The `f` of the events that record observations, mostly of servers (`servers.py`). They affect no operation."""
 

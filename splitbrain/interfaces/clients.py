@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Collection, Mapping, Sequence
 from typing import Any, Final, Literal
 
 from splitbrain.history.circumstances import ClusterStatus
+from splitbrain.history.op import Op
 from splitbrain.interfaces.product_protocol import Digest, Node
 from splitbrain.interfaces.protocols import Client, Cluster
 
@@ -31,6 +32,8 @@ class ClientFactory:
         value_bytes_max: The maximum size of a value in bytes, if it lists `LARGE_VALUE`.
         follows_node: Whether its client sends an operation to the node that the operation names. If not, the final
             reads open a client for each node.
+        keeps_sessions: Whether a client remains usable after it has returned `info`, and still knows what its session
+            has seen. In the workload `session`, patient clients then continue their session as a new process.
         why_no_proxy: A clause that explains why its clients cannot use a proxy; "" if they can. Hunts and default runs
             then leave out the faults between clients and servers.
         compares_by_reading: Whether its client detects a compare-and-set mismatch with a read. If reads may be stale,
@@ -48,6 +51,7 @@ class ClientFactory:
     operations: frozenset[str] = frozenset()
     value_bytes_max: int = VALUE_BYTES_MAX
     follows_node: bool = False
+    keeps_sessions: bool = False
     why_no_proxy: str = ""
     compares_by_reading: bool = False
     reads_ranges: bool = False
@@ -79,6 +83,9 @@ class ClientFactory:
 
     async def check_clients(self, cluster: Cluster, options: Mapping[str, Any]) -> None:
         """Raise `PlanError` if the clients violate the client protocol. Called once, just before the history begins."""
+
+    def on_event(self, event: Op) -> None:
+        """Called with each event of the history, so that clients can follow the leaders and the faults."""
 
     async def close_clients(self) -> None:
         """Stop whatever closed clients have left running. Called once, after the last operation."""

@@ -20,7 +20,7 @@ from typing import Any, Final
 
 from splitbrain.base.errors import PlanError
 from splitbrain.history.servers import Limit, LimitName
-from splitbrain.interfaces.conditions import FAULTS, Condition
+from splitbrain.interfaces.conditions import CLOCK_FAULTS, FAULTS, Condition
 from splitbrain.interfaces.protocols import Option
 from splitbrain.plan.flags import format_flag
 
@@ -58,6 +58,15 @@ OPTIONS: Final = (
     _build_time_option("stop_limit", "time limit for a graceful shutdown", CAN_STOP_SERVERS),
     _build_time_option("election_time", "time that faults wait for a new leader", FAULTS),
     Option("elects", True, "false if there is no automatic failover", applies=FAULTS),
+    Option(
+        "max_clock_skew",
+        0.0,
+        "largest clock offset that faults may cause, such as 500ms; 0: no limit",
+        minimum=0,
+        maximum=LIMIT_S_MAX,
+        metavar="TIME",
+        applies=CLOCK_FAULTS,
+    ),
     Option("converges", True, "false if replicas may diverge permanently; disables replica audits"),
     NORMAL_EXITS,
     Option("crash_log", "", "regular expression for additional log lines that indicate a crash", applies=HAS_PROCESSES),
@@ -80,8 +89,8 @@ class Lifecycle:
             guarantees. Then only an outage far longer than both `recover_s` and `start_s` is a violation.
         elect_s: How long it takes until a new leader serves after the old one is gone. It sets the pace of faults.
         elects: Whether it fails over automatically. If not, no fault waits longer than `elect_s` for a successor.
-        may_lose_majority: Whether it recovers automatically after losing a majority. If not, a hunt uses no fault
-            scenarios, and crashes one node at a time, with the pause of its `defaults` in between.
+        may_lose_majority: Whether it recovers automatically after losing a majority. If not, faults affect one node
+            at a time. A hunt then uses no fault scenarios, and keeps the pause of the system's `defaults`.
         converges: Whether its replicas hold the same data once they have caught up (`runs/audit.py`).
         normal_exits: Exit statuses with which a server may exit on its own. The harness restarts it. Any other exit
             is a violation (`harness/health/exits.py`).

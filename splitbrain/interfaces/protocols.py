@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 
 
 class Client(Protocol):
-    """Sends the operations of one process to the system. Every new process gets a new client.
+    """Sends the operations of one process to the system. Every new session gets a new client.
 
     It connects on first use. It must not retry: that turns "at most once" into "maybe twice" and causes false
     positives.

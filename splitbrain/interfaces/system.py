@@ -374,7 +374,9 @@ class Deployment:
         if not claims:
             return ClusterStatus(None)
         *replaced, leader = [name for _, name in claims]
-        return ClusterStatus(leader=leader, claimants=frozenset(replaced), term=statuses[leader].term)
+        term = statuses[leader].term
+        answers = {} if term else combine_roles(statuses).answers  # without terms, the order of the claims decides
+        return ClusterStatus(leader=leader, claimants=frozenset(replaced), term=term, answers=answers)
 
     async def leader(self, cluster: Cluster) -> str | None:
         """Return the leader of the newest generation; None if there is none."""

@@ -1,7 +1,7 @@
 """Resolves the paths in a plan file against the directory of that file.
 
-The results count from the current directory, like paths on the command line. So they can be merged with the fields of
-other files, and stored. A path that does not exist beside the plan is left as it is.
+The results are relative to the current directory, like paths on the command line. So they can be merged with the fields
+of other files, and stored. A path that does not exist beside the plan is left as it is.
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ ROOT_MARK: Final = "/./"
 """As for rsync, `db/./src/server.py` in `server_files` is copied to `src/server.py`."""
 _URL: Final = re.compile(r"[\w+.-]+://")
 _TLS_PARAMETER: Final = re.compile(r"([?&](?:(?:ssl|tls)[\w.-]*|cacert|cert|key)=)([^&]+)", re.IGNORECASE)
+_REDIRECTION: Final = re.compile(r">\s*[^\s;&|]+")
 _WORD: Final = re.compile(r"""[^\s'"=:,;&|<>()]+""")
 
 
@@ -96,10 +97,12 @@ def _resolve_command(command: str, directory: Path) -> str:
 
 def _needs_directory(command: str, directory: Path) -> bool:
     """Whether a command names a file beside the plan, and none that only the current directory has."""
-    words = {word for word in _WORD.findall(command) if word.strip("./")}
-    beside_plan = {word for word in words if _is_in(directory, word)}
-    # A bare word, such as `store`, may match a directory by chance.
-    paths = {word for word in words if "/" in word or "." in word or f"cd {word}" in command}
+    words = {word for word in _WORD.findall(_REDIRECTION.sub("", command)) if word.strip("./")}
+    paths = {word for word in words if "/" in word or "." in word or f"cd {word}" in command or f"-m {word}" in command}
+    # Any other word, such as `docker`, may match a directory by chance.
+    beside_plan = {
+        word for word in words if _is_in(directory, word) and (word in paths or (directory / word).is_file())
+    }
     return bool(beside_plan) and not any(_is_in(Path(), path) for path in paths - beside_plan)
 
 

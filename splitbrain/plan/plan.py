@@ -26,7 +26,9 @@ from splitbrain.plan.script import PlannedFault, PlannedOp
 Setting = str | int | float | bool
 Fields = Mapping[str, Any]
 """The fields of a plan that a user has set, by name."""
-FAULT_FIELDS: Final = ("nemesis", "target", "partition", "interval_s", "duration_s", "combine", "faults")
+TIMING_FIELDS: Final = ("target", "partition", "interval_s", "duration_s", "combine", "faults")
+"""The fields with which a user targets and times the faults, instead of the failover schedule."""
+FAULT_FIELDS: Final = ("nemesis", *TIMING_FIELDS)
 """The fields with which a user chooses faults, instead of the default scenarios."""
 AUTO_TARGET: Final = "auto"
 """The default target. `faults/schedule/sampling.py` replaces it, so no single fault has it."""
@@ -128,6 +130,10 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
         combine: Whether faults of different types may overlap.
         scenarios: The fault scenarios to sample from (`faults/schedule/scenarios.py`), if `nemesis` has their fault
             types. They replace the five fields above. A plan that specifies no faults gets the default scenarios.
+        failovers: Whether the faults follow the failover schedule (`faults/schedule/failovers.py`). `resolve` sets it
+            for a system that elects, unless the user sets one of the six fields above.
+        failover_wait_s: How long each of two attempts at the first failover may take, even beyond the time limit.
+            `resolve` sets it with `failovers`, unless the user sets the time limit.
         quiet_s: The pause between the final heal and the final reads. `runs/probes.py` adapts it to the cluster.
         options: The options of the system, the workload and the environment, by name.
         check_timeout_s: The deadline for all checkers together.
@@ -162,6 +168,8 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
     duration_s: float = 3.0
     combine: bool = False
     scenarios: tuple[str, ...] = ()
+    failovers: bool | msgspec.UnsetType = msgspec.UNSET
+    failover_wait_s: float | msgspec.UnsetType = msgspec.UNSET
     quiet_s: float = 3.0
     options: dict[str, Setting] = msgspec.field(default_factory=dict)
     check_timeout_s: float = 120.0
@@ -182,6 +190,14 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
             kinds = sorted({fault.kind for fault in self.faults})
             msgspec.structs.force_setattr(self, "nemesis", tuple(kinds))
             msgspec.structs.force_setattr(self, "scenarios", ())
+            msgspec.structs.force_setattr(self, "failovers", msgspec.UNSET)
+
+    @property
+    def extended_limit_s(self) -> float:
+        """An upper bound of the time limit, once a slow first failover has extended it."""
+        if not self.failover_wait_s:
+            return self.time_limit_s
+        return 2 * (self.failover_wait_s + self.time_limit_s)
 
     @property
     def traces_files(self) -> bool:
@@ -338,6 +354,10 @@ def merge_fields(base: Fields, changes: Fields) -> dict[str, Any]:
     merged = {**base, **changes}
     if "scenarios" not in changes and any(name in changes for name in FAULT_FIELDS):
         merged.pop("scenarios", None)
+    if "failovers" not in changes and any(name in changes for name in ("scenarios", *TIMING_FIELDS)):
+        merged.pop("failovers", None)
+    if "failover_wait_s" not in changes and "time_limit_s" in changes:
+        merged.pop("failover_wait_s", None)
     if changes.get("check") and "level" not in changes:
         merged.pop("level", None)  # it was derived from the guarantees that `check` replaces
     for name in TABLES:

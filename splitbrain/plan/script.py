@@ -93,8 +93,8 @@ EFFECTS: Final = (*DISK_EVENTS, SEND, SENT)
 """The disk and message events, at which a fault can take effect immediately."""
 SAME_NODE: Final = "there"
 """As a fault's target: the node at which its trigger happened; in a scenario, the previous fault's target."""
-Cue = Literal["started", "healed", "replaced", "lagged", "recovered"]
-Until = Literal["", "elected", "served", "last", "lagged"]
+Cue = Literal["started", "healed", "replaced", "lagged", "suspected", "recovered"]
+Until = Literal["", "elected", "served", "last", "lagged", "healed"]
 
 
 def split_target(target: str) -> tuple[str, str]:
@@ -249,12 +249,15 @@ class PlannedFault(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unkno
         scenario: The scenario that it belongs to; "" for none.
         cue: What must have happened to the fault before it: it "started", it was "healed", or the leader that it
             targeted was "replaced" by one that serves. If no successor is seen, this fault is skipped. Or its node
-            has "lagged" by its `writes`. Or the cluster has "recovered": all earlier faults of the scenario are healed,
+            has "lagged" by its `writes`, or is "suspected": it has been away for as long as the longest election.
+            Or the cluster has "recovered": all earlier faults of the scenario are healed,
             and a later write was acknowledged. That wait is bounded, and `SAME_NODE` is then the first fault's node.
         until: In a scenario, `duration_s` counts from when another leader is "elected", or has "served" a write. The
             wait is bounded (`faults/schedule/pacing.py`). With "last", it counts from the start of the last fault.
-            With "lagged", it counts from when its node lags by `writes`. A fault outside a scenario can wait only
-            for "served".
+            With "lagged", it counts from when its node lags by `writes`, and with "healed", from when the scenario's
+            other faults are healed. A fault outside a scenario can wait only for "served".
+        wait_s: Marks an attempt at the run's first failover, and limits its wait for a successor. Its scenario is
+            skipped if there has been a failover.
         writes: In a scenario, its node has lagged once other nodes have acknowledged this many writes. The wait is
             bounded. With more than BRIEF_LAG_WRITES, the healed node is in the phase "catch-up".
         hit: The nodes that it affected in the recorded run; informational only.
@@ -273,6 +276,7 @@ class PlannedFault(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unkno
     scenario: str = ""
     cue: Cue = "started"
     until: Until = ""
+    wait_s: float = 0.0
     writes: int = 0
     hit: str = ""
 

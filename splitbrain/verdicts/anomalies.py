@@ -196,14 +196,15 @@ def list_implying(finding: Finding, result: Result) -> tuple[str, ...]:
     """Name the run's anomaly types from which a finding follows.
 
     A violation of read-your-writes also violates every stronger guarantee, so their checkers report stale reads.
-    Nothing worse than a stale read follows in this way.
+    Nothing worse than a stale read follows in this way. A title, such as a split brain, implies all but corruption.
     """
+    titles = [title.finding.kind.name for title in result.titles if finding.kind.cause != "corruption"]
     if finding.kind.cause != "stale read":
-        return ()
+        return tuple(titles)
     weaker, _levels = find_tested(finding.guarantees[:1], STRICT)
     weaker.difference_update(finding.guarantees)
     others = [other for other in (*merge_symptoms(result), *result.findings) if not other.is_unclear]
-    return tuple(sorted({other.kind.name for other in others if weaker.intersection(other.guarantees[:1])}))
+    return (*titles, *sorted({other.kind.name for other in others if weaker.intersection(other.guarantees[:1])}))
 
 
 def rank_by_guarantee(finding: Finding) -> int:

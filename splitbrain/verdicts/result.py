@@ -11,7 +11,7 @@ from typing import Any, Final, Literal
 import msgspec
 
 from splitbrain.verdicts.fault_facts import UNKNOWN, FaultFacts
-from splitbrain.verdicts.verdict import EXIT_CODES, INTERRUPTED_CODE, AnomalyKind, Outcome, Verdict
+from splitbrain.verdicts.verdict import EXIT_CODES, INTERRUPTED_CODE, AnomalyKind, Outcome, Symptom, Verdict
 
 RowOutcome = Literal["valid", "violation", "inconclusive", "untested"]
 UNCHANGED_LEADER: Final = "unchanged_leader"
@@ -192,6 +192,18 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
         return self.kind.describe_count(self.count, self.out_of, at_least=self.at_least)
 
 
+class Title(msgspec.Struct, frozen=True, kw_only=True):
+    """What a failover did to cause a violation, such as a split brain. Reports show it before the findings.
+
+    Attributes:
+        finding: Its count, and whether it is a bug.
+        symptom: The operations that show it.
+    """
+
+    finding: Finding
+    symptom: Symptom
+
+
 class GuaranteeRow(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     """The result for one guarantee.
 
@@ -255,11 +267,12 @@ class Result(msgspec.Struct, frozen=True):
         verdicts: One per checker, in the requested order.
         findings: One for each anomaly type: bugs first, and then the most severe first.
         symptoms: Like `findings`, for the symptoms in the verdicts, which reports and records name first.
+        titles: What the failovers did to cause the findings. They are not used to match bugs across runs.
         interrupted: Whether the user interrupted the run.
         truncated: A sentence when the history was truncated, the run was interrupted, or the system didn't recover
             before the final reads; else "".
         notes: Sentences on how a file was read: its ignored fields, or the verdict and the settings of its run
-            directory.
+            directory. For a run, on lost writes that violate no checked guarantee.
     """
 
     outcome: Outcome
@@ -269,6 +282,7 @@ class Result(msgspec.Struct, frozen=True):
     verdicts: tuple[Verdict, ...]
     findings: tuple[Finding, ...] = ()
     symptoms: tuple[Finding, ...] = ()
+    titles: tuple[Title, ...] = ()
     schema: int = 1
     reason: str = ""
     plan: dict[str, Any] = msgspec.field(default_factory=dict)
@@ -304,6 +318,11 @@ class Result(msgspec.Struct, frozen=True):
     def gaps(self) -> list[CoverageGap]:
         """All coverage gaps, tolerated or not."""
         return [gap for requirement in self.requirements for gap in requirement.gaps]
+
+    @property
+    def descriptions(self) -> tuple[Finding, ...]:
+        """The titles and the symptoms: the other names of the findings."""
+        return (*(title.finding for title in self.titles), *self.symptoms)
 
     @property
     def caveats(self) -> tuple[str, ...]:

@@ -7,7 +7,7 @@ run's name, for an account that may write only there. Clients never compact, sin
 from __future__ import annotations
 
 from base64 import b64decode, b64encode
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing
 from functools import cached_property
 from ssl import SSLContext
@@ -26,7 +26,7 @@ from splitbrain.harness.clients.url_tls import (
 )
 from splitbrain.harness.clients.urls import CALL_S, UrlClients
 from splitbrain.interfaces.system import STATUS_S
-from splitbrain.system_under_test.etcd import READ, EtcdStore, encode_range, read_status, send_request
+from splitbrain.system_under_test.etcd import READ, EtcdStore, encode_range, read_own_copy, read_status, send_request
 from splitbrain.system_under_test.etcd_watch import WatchableEtcd
 
 KEY_FIELDS = ("key", "range_end")
@@ -107,6 +107,10 @@ class EtcdByUrl(UrlClients, WatchableEtcd):
 
     def connect(self, node: sb.Node, options: Mapping[str, Any], timeout_s: float) -> PrefixedEtcdStore:
         return PrefixedEtcdStore(self, node, serializable=options["read"] == "serializable", timeout_s=timeout_s)
+
+    def read_replica(self, node: sb.Node, keys: Sequence[str], options: Mapping[str, Any]) -> dict[str, str]:
+        with closing(PrefixedEtcdStore(self, node, serializable=True, timeout_s=CALL_S)) as store:
+            return read_own_copy(store.send_request, keys)
 
     def remove(self, cluster: sb.Members) -> None:
         with closing(PrefixedEtcdStore(self, cluster.nodes[0], serializable=False, timeout_s=CALL_S)) as store:

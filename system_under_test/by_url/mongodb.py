@@ -6,7 +6,7 @@ Clients connect directly to each node, so the nodes must be all members of a rep
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
@@ -105,6 +105,11 @@ class MongodbByUrl(UrlClients, Mongodb):
         store.database = self.url.path or DATABASE
         store.collection = node.members.name
         return store
+
+    def read_replica(self, node: sb.Node, keys: Sequence[str], options: Mapping[str, Any]) -> dict[str, str]:
+        documents = self._client_pools.get(node)[self.url.path or DATABASE][node.members.name]
+        with pymongo.timeout(CALL_S):
+            return {document["_id"]: document["text"] for document in documents.find({"_id": {"$in": keys}})}
 
     def find_servers(self, members: sb.Members) -> sb.Members:
         return members if self.servers is None else self.members_of(self.servers)

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import logging
 import socket
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing, suppress
 from typing import Any
 
@@ -264,6 +264,15 @@ class RedisByUrl(UrlClients, sb.KeyValue):
     def connect(self, node: sb.Node, options: Mapping[str, Any], timeout_s: float) -> PrefixedRedisStore:
         store = ShardedStore if self.announced else PrefixedRedisStore
         return store(self, node, options, timeout_s)
+
+    def read_replica(self, node: sb.Node, keys: Sequence[str], options: Mapping[str, Any]) -> dict[str, str | None]:
+        with dial(node, "client", STATUS_S) as server:
+            reads = server.pipeline(transaction=False)  # in cluster mode, MGET takes only the keys of one slot
+            if self.announced:
+                reads.execute_command("READONLY")
+            for key in keys:
+                reads.get(f"{node.members.name}:{key}")
+            return dict(zip(keys, reads.execute()[-len(keys) :], strict=True))
 
     def remove(self, cluster: sb.Members) -> None:
         """Several nodes may be primaries, even without cluster mode."""

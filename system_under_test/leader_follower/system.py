@@ -112,6 +112,7 @@ class LeaderFollower(System):
     operations = frozenset({"read", "contains", LARGE_VALUE, *ARGUMENTS}) - {"open"}
     value_bytes_max = STRING_CHARACTERS_MAX
     follows_node = True
+    keeps_sessions = True
     reads_ranges = True
     options = OPTIONS
     hunt_options = MappingProxyType({"snapshot_entries": (20, 0)})

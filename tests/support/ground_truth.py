@@ -116,7 +116,7 @@ def _follow_sessions(events: list[Json], pairs: list[tuple[Json, Json]]) -> tupl
         if call["f"] not in ("read", "write"):
             continue
         for guarantee, f in (("read-your-writes", "write"), ("monotonic-reads", "read")):
-            earlier = (call["process"], call["key"], f)
+            earlier = (call.get("session", call["process"]), call["key"], f)
             if call["f"] == "read" and earlier in newest:
                 hops[guarantee] += call["index"] < final_index and last_node.get(earlier) not in (
                     None,
@@ -125,7 +125,7 @@ def _follow_sessions(events: list[Json], pairs: list[tuple[Json, Json]]) -> tupl
                 is_older = acknowledged_at.get(response.get("value"), len(events)) < latest_begin[earlier]
                 if is_older or response["version"] < newest[earlier]:
                     stale[guarantee].append(call)
-        own = (call["process"], call["key"], call["f"])
+        own = (call.get("session", call["process"]), call["key"], call["f"])
         newest[own] = max(response["version"], newest.get(own, []))
         latest_begin[own] = max(began_at.get(response.get("value"), -1), latest_begin.get(own, -1))
         if response.get("value") is not None:
@@ -231,6 +231,7 @@ def compare_html(run: Path, truth: Truth) -> None:
     _compare_leaders(timeline["nodes"], truth)
     _compare_fault_spans(timeline, truth)
     groups = re.findall(r'<b class="count">([\d,]+\+?)</b>.*?<small>(.*?)</small>(.*?)</summary>', body)
+    del groups[: len(json.loads((run / "verdict.json").read_text())["titles"])]
     for guarantee, reads in truth.stale.items():
         marked = {anomaly["decisive_op"] for anomaly in timeline["anomalies"] if anomaly["name"] == guarantee}
         marked.update(index for kind in timeline["further"] if kind["name"] == guarantee for index in kind["ops"])

@@ -18,8 +18,7 @@ from splitbrain.harness.campaigns.hunt.lengths import SCENARIOS_MAX
 from splitbrain.harness.campaigns.hunt.subject import NO_FAULTS, Options, Setup, Subject
 from splitbrain.harness.clients.choices import ChoicePlaceholder, find_choices
 from splitbrain.harness.faults.process import PAUSE
-from splitbrain.harness.faults.schedule.scenarios import MINOR, SCENARIOS
-from splitbrain.harness.planning.default_faults import FIRST_SCENARIOS
+from splitbrain.harness.faults.schedule.scenarios import FIRST_SCENARIOS, MINOR, SCENARIOS
 from splitbrain.harness.planning.repeat_command import format_value
 from splitbrain.harness.planning.resolve import MAXIMA
 from splitbrain.interfaces.clients import SLOW_REQUEST

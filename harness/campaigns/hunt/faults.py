@@ -7,6 +7,7 @@ from collections.abc import Collection
 
 from splitbrain.base.words import join_words
 from splitbrain.harness.faults.catalogue import find_fault, system_faults, usable_faults
+from splitbrain.harness.faults.clock import explain_unbounded
 from splitbrain.harness.faults.schedule.scenarios import find_scenario
 from splitbrain.harness.planning.default_faults import drop_unrequested_kills
 from splitbrain.harness.planning.plan_guarantees import keeps_data
@@ -55,7 +56,7 @@ def _find_blockers(test: Test) -> dict[str, str]:
     for name, kind in (usable_faults() | own_kinds).items():
         if not kind.system_needs <= of_system or find_scenario(name).nodes_min > test.plan.nodes:
             continue
-        obstacles[name] = kind.why_unavailable(lacking)
+        obstacles[name] = kind.why_unavailable(lacking) or explain_unbounded(kind, test.plan)
         if not obstacles[name] and not kind.needs <= environment.faults | of_system:
             obstacles[name] = f"the {test.plan.on} environment does not have them"
         if not obstacles[name] and CLIENTS in kind.needs:

@@ -6,6 +6,7 @@ import statistics
 from collections import deque
 from typing import Final
 
+from msgspec import UNSET
 from msgspec.structs import replace
 
 from splitbrain.harness.campaigns.hunt import lengths
@@ -201,6 +202,7 @@ class Swarm:
 
     def _with_faults(self, plan: Plan, choice: Choice, crashes: list[PlannedFault], random: Random) -> Plan:
         subject = self.subject
+        plan = replace(plan, failovers=UNSET, failover_wait_s=UNSET)  # the hunt chooses the faults and the length
         if crashes or (self._runs == 1 and self._may_watch_files(choice)):
             plan = replace(plan, watch_files=True)
         if subject.uses_scenarios:

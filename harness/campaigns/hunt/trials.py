@@ -104,7 +104,7 @@ class Trials:
         self._recovery_s = profile.recovery_s
         self._random = random
         self._has_quorum = plan.nodes >= QUORUM_NODES and not plan.has_roles
-        self._maker = FaultMaker(max(ELECTION_S_MIN, profile.election_s), random)
+        self._maker = FaultMaker(max(ELECTION_S_MIN, profile.election_s), random, plan.nodes)
         self._crash_maker = FaultMaker(SINGLE_NODE_UNIT_S, random) if plan.nodes == 1 else self._maker
         traced = choice.add("crash_phase", choice.crash_phase or SERVING) if plan.watch_files else choice
         self._allowed = constraints.select_compatible(subject, traced, (*BURST_FAULTS, *STALE_OVERLAPS.values()))

@@ -69,7 +69,9 @@ class ConfigurationRun(PlannedRun[None]):
     def compare(self, result: Result, worker_result: WorkerResult[None]) -> WorkerResult[None]:
         """Record in the result whether the run is decided, and whether its outcome is unexpected."""
         if self.expect == "shows":  # only a run that shows the anomaly is evidence
-            shown = [finding.kind.name for finding in (*result.findings, *result.symptoms) if not finding.is_unclear]
+            shown = [
+                finding.kind.name for finding in (*result.findings, *result.descriptions) if not finding.is_unclear
+            ]
             worker_result = replace(worker_result, is_decided=any(name in shown for name in self.finds))
         if self.expect == "holds" or worker_result.outcome != "violation":
             return worker_result

@@ -39,6 +39,7 @@ from splitbrain.base.memory import read_bounded
 from splitbrain.base.system_files import short_name
 from splitbrain.checkers.core.kinds import COMMON_KINDS
 from splitbrain.harness.analysis.anomaly_types import list_anomaly_types
+from splitbrain.harness.analysis.titles import SPLIT_BRAIN
 from splitbrain.harness.campaigns.hunt.campaign import HuntOptions
 from splitbrain.harness.campaigns.nightly.campaign import ConfigurationRun, NightlyConfiguration
 from splitbrain.harness.clients.choices import reopen
@@ -150,7 +151,7 @@ def _list_anomalies(test: Test) -> Iterator[str]:
     """Yield the names of all anomaly types. The test's own come first, since the others take time to load."""
     for checker in test.checkers:
         yield from (kind.name for kind in checker.info.kinds)
-    yield from (kind.name for kind in COMMON_KINDS)
+    yield from (kind.name for kind in (*COMMON_KINDS, SPLIT_BRAIN))
     yield from (kind.name for kind in list_anomaly_types())
 
 

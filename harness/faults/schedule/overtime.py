@@ -13,24 +13,30 @@ On real nodes an injection can take seconds. The clients also keep working until
 fault would meet idle servers. Likewise, they keep working until a rolling upgrade is over, and until a scenario
 has had its follow-up, without which its damage would stay hidden.
 
+If the user has set no time limit, the limit also moves while the first failover is awaited, and ends no sooner than
+`AFTER_FAILOVER_NS` after it.
+
 Limitations: overtime is at most as long as the main phase itself.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 import msgspec
 
 from splitbrain.generator import BUSY, Context, Generator
 from splitbrain.generator.lift import Next, next_op
-from splitbrain.generator.timing import TimeLimit
+from splitbrain.generator.timing import SECOND_NS, TimeLimit
+from splitbrain.harness.faults.schedule.script import NO_SUCCESSOR
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.history.upgrades import UPGRADE_OVER
 
 LATE_SHARE: Final = 0.95
 """On real nodes, a fault that starts after this fraction of the time limit needs overtime to last long enough."""
+AFTER_FAILOVER_NS: Final = 15 * SECOND_NS
+"""How long clients keep working after a slow failover, while the old leader rejoins."""
 
 
 class WithOvertime(msgspec.Struct, frozen=True):
@@ -44,6 +50,7 @@ class WithOvertime(msgspec.Struct, frozen=True):
         awaits_upgrade: Whether a rolling upgrade is still in progress.
         before_follow_ups: As from `FaultScript.find_before_follow_ups`.
         awaits_follow_up: Whether the latest fault of a scenario was one of these.
+        failover_waits_ns: By the index of each attempt at the first failover, its wait, if that may move the limit.
         is_overtime: Whether overtime has begun.
     """
 
@@ -54,6 +61,7 @@ class WithOvertime(msgspec.Struct, frozen=True):
     awaits_upgrade: bool = False
     before_follow_ups: frozenset[int] = frozenset()
     awaits_follow_up: bool = False
+    failover_waits_ns: Mapping[int, int] = {}
     is_overtime: bool = False
 
     def op(self, ctx: Context) -> Next:
@@ -85,13 +93,27 @@ class WithOvertime(msgspec.Struct, frozen=True):
         is_injecting = self.is_injecting
         if self.awaits_injection and event.starts:
             is_injecting = event.type == "invoke"
-        limited = self.limited.update(ctx, event)
+        limited = self._move_limit(event).update(ctx, event)
         if self.before_follow_ups and _starts_fault_of_scenario(event):
             awaits = event.value["planned"] in self.before_follow_ups
             return msgspec.structs.replace(self, limited=limited, is_injecting=is_injecting, awaits_follow_up=awaits)
         if limited is self.limited and missing is self.missing and is_injecting == self.is_injecting:
             return self  # most events change nothing, so don't allocate
         return msgspec.structs.replace(self, limited=limited, missing=missing, is_injecting=is_injecting)
+
+    def _move_limit(self, event: Op) -> TimeLimit:
+        """Move the limit when an attempt at the first failover begins or ends."""
+        limited = self.limited
+        is_change = (event.starts and event.type == "ok") or (event.stops and event.type == "invoke")
+        if not (self.failover_waits_ns and is_change and event.value["planned"] in self.failover_waits_ns):
+            return limited
+        index = event.value["planned"]
+        needed_ns = min(AFTER_FAILOVER_NS, limited.length_ns // 2)
+        if event.starts:
+            needed_ns += self.failover_waits_ns[index]
+        elif NO_SUCCESSOR in event.value and index < max(self.failover_waits_ns):
+            needed_ns = limited.length_ns  # enough for the pause before the next attempt
+        return msgspec.structs.replace(limited, end_ns=max(limited.length_ns, (event.time or 0) + needed_ns))
 
 
 def _starts_fault_of_scenario(event: Op) -> bool:

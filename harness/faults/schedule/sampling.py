@@ -1,4 +1,4 @@
-"""Turns a plan that names fault types into a list of faults, before the run starts.
+"""Samples the faults of a plan without the failover schedule (`failovers.py`), before the run starts.
 
 Pauses and durations vary between 0.5 and 1.5 times their mean, so that faults do not synchronize with the system's
 timers. By default one fault is active at a time. With `combine`, each type has its own schedule, and faults may
@@ -33,7 +33,7 @@ def sample_faults(plan: Plan, streams: Streams, *, is_real: bool = False) -> tup
         return ()
     scenarios = [name for name in plan.scenarios if find_scenario(name).kinds.issubset(plan.nemesis)]
     if scenarios:
-        return sample_scenarios(scenarios, plan.time_limit_s, streams.stream("schedule"))
+        return sample_scenarios(scenarios, plan.time_limit_s, streams.stream("schedule"), plan.nodes)
     if not plan.combine:
         return tuple(_sample_sequence(plan, plan.nemesis, streams.stream("schedule"), is_real))
     faults = []

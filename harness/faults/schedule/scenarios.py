@@ -12,9 +12,10 @@ and most faults last until a successor serves. So the same list suits fast and s
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import Final, Literal
+from itertools import islice
+from typing import Final, Literal, NamedTuple, TypeVar
 
 from msgspec.structs import replace
 
@@ -22,7 +23,7 @@ from splitbrain.base.errors import PlanError, suggest_name
 from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.faults.fault import sample_log_uniform
 from splitbrain.harness.faults.targets import DEPENDENCIES, VOTER
-from splitbrain.history.profile import Profile
+from splitbrain.history.profile import GUESS_S
 from splitbrain.plan.script import SAME_NODE, START, Cue, PlannedFault, Until
 from splitbrain.randomness.streams import Random
 
@@ -49,6 +50,25 @@ RECONNECT_S: Final = (1.0, 2.0)
 """How long an application gets to connect again before the next service is targeted."""
 QUORUM_NODES: Final = 3
 """The smallest cluster that can lose a node and still have a majority."""
+FIRST_SCENARIOS: Final = (
+    "mute-services",
+    "partition-services",
+    "partition-leader",
+    "kill-leader",
+    "clock-in-partition",
+    "partition-follower",
+    "power-all",
+    "deaf-leader",
+    "pause-leader",
+    "kill-all-after-partition",
+    "lagging-successor",
+    "restart-voter",
+    "lost-replies",
+    "partition-successors",
+)
+"""The scenarios that come first, because a run has time for about a dozen. Each provokes a different bug."""
+
+Item = TypeVar("Item")
 
 
 @dataclass(frozen=True)
@@ -57,10 +77,17 @@ class FaultMaker:
 
     Attributes:
         election_s: The time that an election takes.
+        nodes: The size of the cluster.
     """
 
     election_s: float
     random: Random
+    nodes: int = QUORUM_NODES
+
+    def followers(self, count: int) -> str:
+        """Sample a target of `count` followers."""
+        numbers = sorted(self.random.sample(range(1, max(self.nodes, 2)), count))
+        return ",".join(f"follower-{number}" for number in numbers)
 
     def elections(self, low: float, high: float) -> float:
         """Sample a duration between `low` and `high` election times, log-uniformly. Returns seconds."""
@@ -97,7 +124,15 @@ class FaultMaker:
 
 
 Chain = Callable[[FaultMaker], list[PlannedFault]]
-Suits = Literal["replicas", "services", "both"]
+Suits = Literal["replicas", "services", "both", "failovers"]
+
+
+class SampledScenario(NamedTuple):
+    """The faults of one scenario. `pause_s` is the least pause before it."""
+
+    name: str
+    faults: Sequence[PlannedFault]
+    pause_s: float = 0.0
 
 
 @dataclass(frozen=True)
@@ -113,6 +148,7 @@ class Scenario:
         nodes_min: The smallest cluster in which it makes sense.
         causes: The phase into which it puts a node, for crash points (`faults/phases.py`); "" for none.
         suits: Whether it is for replicas of one server, for services that have roles (`Plan.has_roles`), or for both.
+            One for "failovers" is sampled only by the failover schedule (`failovers.py`).
     """
 
     kinds: frozenset[str]
@@ -221,6 +257,29 @@ def _wake_in_partition(maker: FaultMaker) -> list[PlannedFault]:
     pause = maker.fault("pause", "leader", maker.elections(0.2, 0.5), until="served")
     cut = maker.fault("partition", SAME_NODE, maker.elections(1.2, 2.0), until="served")
     return [pause, cut]
+
+
+@_scenario("lagging-minority", "partition", nodes_min=QUORUM_NODES, suits="failovers")
+def _lagging_minority(maker: FaultMaker) -> list[PlannedFault]:
+    """Let a minority miss some writes, and isolate the leader as the minority returns. A lagging node must not win."""
+    lag = maker.fault("partition", maker.followers(max(1, (maker.nodes - 1) // 2)), 0.0, until="last")
+    return [lag, maker.replace_leader("partition", at_s=maker.elections(0.3, 1.6))]
+
+
+@_scenario("evicted-follower", "partition", nodes_min=QUORUM_NODES, suits="failovers")
+def _evicted_follower(maker: FaultMaker) -> list[PlannedFault]:
+    """Isolate a follower until the leader stops waiting for it, and then isolate the leader."""
+    lag = maker.fault("partition", maker.followers(1), 0.0, until="last")
+    return [lag, maker.replace_leader("partition", cue="suspected", at_s=maker.elections(1.0, 2.0))]
+
+
+@_scenario("leader-keeps-follower", "partition", nodes_min=QUORUM_NODES, suits="failovers")
+def _leader_keeps_follower(maker: FaultMaker) -> list[PlannedFault]:
+    """Partition the leader together with some followers, whose acknowledgements must not make a quorum."""
+    kept = maker.nodes // 2 - 1
+    if kept < 1:  # one follower would give it a majority, so both sides share that follower
+        return _bridge(maker)
+    return [replace(maker.replace_leader("partition"), target=f"leader,{maker.followers(kept)}")]
 
 
 # ── nodes restart ────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -514,7 +573,25 @@ def list_feasible(kinds: Collection[str], *, nodes: int, keeps_data: bool, has_r
     return names
 
 
-def sample_scenarios(names: Sequence[str], length_s: float, random: Random) -> tuple[PlannedFault, ...]:
+def choose_scenarios(
+    kinds: Collection[str], *, nodes: int, keeps_data: bool, has_roles: bool = False
+) -> tuple[str, ...]:
+    """Return the scenarios of the table that the system should survive, the most useful ones first."""
+    feasible = list_feasible(kinds, nodes=nodes, keeps_data=keeps_data, has_roles=has_roles)
+    feasible = [name for name in feasible if name in SCENARIOS]
+    preferred = list(FIRST_SCENARIOS)
+    if not keeps_data:
+        preferred.insert(0, "partition-then-kill")  # the only kill that such a system must survive
+    if has_roles:
+        preferred.insert(1, "kill-all")  # a scenario for services takes long, and a short run should kill, too
+    first = [name for name in preferred if name in feasible]
+    others = [name for name in feasible if name not in preferred]
+    return (*first, *others)
+
+
+def sample_scenarios(
+    names: Sequence[str], length_s: float, random: Random, nodes: int = QUORUM_NODES
+) -> tuple[PlannedFault, ...]:
     """Sample the faults of a run: more scenarios than fit, because their durations are unknown.
 
     The scenarios come in the given order first, and then in shuffled passes. So none is repeated before all were tried.
@@ -525,22 +602,32 @@ def sample_scenarios(names: Sequence[str], length_s: float, random: Random) -> t
     """
     if not names:
         return ()
-    profile = Profile()  # nothing is measured yet
-    maker = FaultMaker(election_s=max(ELECTION_S_MIN, profile.election_s), random=random)
+    maker = FaultMaker(election_s=GUESS_S, random=random, nodes=nodes)
+    scenarios = (SampledScenario(name, find_scenario(name).build(maker)) for name in repeat_shuffled(names, random))
+    return join_scenarios(scenarios, length_s, random, count_min=len(names))
+
+
+def repeat_shuffled(items: Sequence[Item], random: Random) -> Iterator[Item]:
+    """Yield the items in order, and then endlessly in shuffled passes."""
+    yield from items
+    while items:
+        yield from random.sample(items, len(items))
+
+
+def join_scenarios(
+    scenarios: Iterable[SampledScenario], length_s: float, random: Random, *, count_min: int
+) -> tuple[PlannedFault, ...]:
+    """Number more scenarios than fit into `length_s`, at least `count_min`, and put a pause before each."""
     # With its pause, hardly any scenario is shorter than two elections.
-    count = max(len(names), math.ceil(length_s / (2 * maker.election_s)))
-    waiting = list(names)
+    count = max(count_min, math.ceil(length_s / (2 * GUESS_S)))
     faults: list[PlannedFault] = []
-    for number in range(1, count + 1):
+    for number, scenario in enumerate(islice(scenarios, count), 1):
         if len(faults) >= FAULTS_MAX:
             break
-        if not waiting:
-            waiting = random.sample(names, len(names))
-        name = waiting.pop(0)
-        first, *others = find_scenario(name).build(maker)
-        pause_s = random.uniform(*PAUSE_S)
+        first, *others = scenario.faults
+        pause_s = max(scenario.pause_s, random.uniform(*PAUSE_S))
         if faults:  # before the first scenario, no node has anything to recover from
-            pause_s = max(pause_s, profile.recovery_s)
+            pause_s = max(pause_s, GUESS_S)
         chain = [replace(first, at_s=round(pause_s, 6), cue="started"), *others]
-        faults += [replace(fault, scenario=f"{name}#{number}") for fault in chain]
+        faults += [replace(fault, scenario=f"{scenario.name}#{number}") for fault in chain]
     return tuple(faults)

@@ -54,6 +54,8 @@ WITHDRAWN: Final = "trigger-withdrawn"
 """Likewise, for a crash point whose fault did not start in time. The fault waits for its trigger again."""
 CLUSTER_READY: Final = "cluster-ready"
 """The `f` of the event that announces that the cluster has recovered from the faults so far."""
+NO_SUCCESSOR: Final = "no_successor"
+"""A field of the operation that heals a fault with `wait_s`: true if no successor came, though it had time to."""
 
 Stage = Literal["waiting", "starting", "in force", "stopping", "over", "given up"]
 
@@ -71,7 +73,7 @@ class FaultState(msgspec.Struct, frozen=True, kw_only=True):
         node: The first node that it affected.
         leader: The leader when it took effect. Of several leaders, the one that it affected; None unless it affected
             exactly one.
-        elected_ns, served_ns: When another leader was seen, and when a write was acknowledged after that.
+        elected_ns, served_ns: When another leader was seen, and when another node acknowledged a write after that.
         missed_writes, missed_ns: How many writes other nodes have acknowledged since it took effect, up to the fault's
             `writes`, and when the last of these was.
         lagged_ns: When it had missed all of them.
@@ -109,7 +111,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
 
     Attributes:
         overlap, keeps_pauses: See `of`.
-        rejections_max: How many retries fit into the time that an election may take.
+        elect_s: As in `Lifecycle`.
         end_ns: When the main phase ends.
         states: By index in `faults`, the progress of the current scenario's faults, and of those outside scenarios.
         next_start, next_stop: The earliest of each, as of the last event; None if no fault has a time.
@@ -132,7 +134,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
     faults: tuple[PlannedFault, ...]
     overlap: bool
     keeps_pauses: bool
-    rejections_max: int
+    elect_s: float
     end_ns: int
     states: Mapping[int, FaultState]
     next_start: Due | None = None
@@ -177,7 +179,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
             faults=tuple(faults),
             overlap=overlap,
             keeps_pauses=keeps_pauses,
-            rejections_max=round(lifecycle.elect_s * SECOND_NS / RETRY_NS),
+            elect_s=lifecycle.elect_s,
             end_ns=to_ns(time_limit_s),
             states={index: FaultState() for index, fault in enumerate(faults) if not fault.scenario},
             later_scenarios=tuple(tuple(indexes) for _, indexes in scenarios),
@@ -225,7 +227,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
             tried_ns = at_ns if state.tried_ns is None else state.tried_ns
             state = replace(state, stage="starting", tried_ns=tried_ns)
         else:
-            op = build_fault_op("stop", kind, {"planned": index}, at_ns)
+            op = build_fault_op("stop", kind, self._build_stop_value(index), at_ns)
             state = replace(state, stage="stopping")
         return op, self._with_state(index, state)
 
@@ -257,8 +259,21 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
     def _is_too_late(self, index: int, start_ns: int) -> bool:
         """Whether a sampled fault could not be verified before the end. The first of its type is tried anyway."""
         fault = self.faults[index]
-        is_optional = self.awaits_ready and not fault.scenario and self._was_injected(fault.kind)
-        return is_optional and start_ns > self.end_ns - VERIFICATION_NS
+        if not self.awaits_ready:
+            return False
+        if not fault.scenario:
+            return self._was_injected(fault.kind) and start_ns > self.end_ns - VERIFICATION_NS
+        if index != self.scenario[0] or self._is_first_failover(self.scenario):
+            return False
+        # An election that the final heal interrupts shows little, and delays the recovery.
+        has_time = start_ns + (self.pace.longest_election_ns or 0) <= self.end_ns
+        return not has_time and {fault.kind for fault in self.faults[:index]} >= self._list_scenario_kinds()
+
+    def _list_scenario_kinds(self) -> set[str]:
+        return {self.faults[index].kind for index in self.scenario}
+
+    def _is_first_failover(self, scenario: Sequence[int]) -> bool:
+        return any(self.faults[index].wait_s for index in scenario)
 
     def _find_kinds(self, stages: Sequence[Stage]) -> set[str]:
         """Return the types of the faults outside scenarios that are in one of these stages."""
@@ -297,6 +312,9 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         if state.previous is not None:
             return self._find_start_after(self.states[state.previous], fault)
         start_ns = self._find_start_after_recovery(fault) if fault.scenario else to_ns(fault.at_s)
+        is_first_sampled = self.keeps_pauses and not fault.scenario and not self._find_kinds(("over", "in force"))
+        if is_first_sampled and self.waits_for_audit:
+            start_ns = max(start_ns, self.pace.wait_max_ns)  # the replicas do not show a write yet
         if self.unready_ns is None:
             return start_ns
         # A cluster that never becomes ready delays faults only once. Overtime, just after the end, does not wait.
@@ -316,6 +334,8 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
             return start_ns
         if fault.cue == "lagged":
             cue_ns = self._find_lagged_ns(previous)
+        elif fault.cue == "suspected" and previous.began_ns is not None:
+            cue_ns = previous.began_ns + (self.pace.longest_election_ns or 0)
         else:
             cue_ns = previous.began_ns if fault.cue == "started" else previous.ended_ns
         if cue_ns is None:
@@ -335,7 +355,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
 
     def _find_last(self, index: int) -> int:
         """Return the last fault of the scenario that can overlap this one: a wait for recovery separates them."""
-        later = (other for other in self.scenario if other > index)
+        later = (other for other in self.scenario if other > index and self.faults[other].until != "healed")
         return max(takewhile(lambda other: self.faults[other].cue != "recovered", later), default=index)
 
     def _find_lagged_ns(self, state: FaultState) -> int | None:
@@ -366,6 +386,8 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         until_ns = self._find_until_ns(index)
         if duration_s is None or until_ns is None:
             return None
+        if self._lacks_successor(index):
+            return until_ns
         return until_ns + to_ns(duration_s)
 
     def _find_until_ns(self, index: int) -> int | None:
@@ -379,11 +401,17 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
             return self._find_lagged_ns(state)
         if fault.until == "last":
             return self.states[self._find_last(index)].began_ns
+        if fault.until == "healed":
+            ends_ns = [self.states[other].ended_ns for other in self.scenario if self.faults[other].until != "healed"]
+            return None if None in ends_ns else max([state.began_ns, *filter(None, ends_ns)])
         # If no leader can be seen, an acknowledged write is the only sign of an election.
         waits_for_election = fault.until == "elected" and not self.is_leader_hidden
         event_ns = state.elected_ns if waits_for_election else state.served_ns
         if event_ns is None:
-            return state.began_ns + self.pace.limit_wait_ns(fault)
+            limit_ns = state.began_ns + self.pace.limit_wait_ns(fault)
+            if fault.wait_s and state.elected_ns is not None:  # clients may be unable to reach the successor
+                return min(limit_ns, state.elected_ns + self.pace.wait_max_ns)
+            return limit_ns
         if self.is_leader_hidden:
             return max(event_ns, state.began_ns + round(self.pace.elect_ns * HIDDEN_ELECTION_SHARE))
         return event_ns
@@ -400,6 +428,14 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         if self._has_missed_start_event(index):
             value["missed"] = "no successor of the leader was seen"
         return value
+
+    def _build_stop_value(self, index: int) -> dict[str, Any]:
+        return {"planned": index, NO_SUCCESSOR: True} if self._lacks_successor(index) else {"planned": index}
+
+    def _lacks_successor(self, index: int) -> bool:
+        """Whether an attempt at the first failover has had no election, although its wait is long enough for one."""
+        has_time = self.faults[index].wait_s >= self.elect_s > 0
+        return has_time and self.states[index].elected_ns is None and not self.is_leader_hidden
 
     def _has_missed_start_event(self, index: int) -> bool:
         previous_index = self.states[index].previous
@@ -489,7 +525,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         if not self._was_injected(fault.kind):
             return False  # a run that misses one of its types is untested
         is_crash_point = fault.after is not None and fault.after.is_file_syscall  # it is too late
-        return is_crash_point or state.rejections >= self.rejections_max
+        return is_crash_point or state.rejections >= round(self.elect_s * SECOND_NS / RETRY_NS)
 
     def _was_injected(self, kind: str) -> bool:
         return kind in self._find_kinds(("in force", "stopping", "over"))
@@ -510,7 +546,11 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
 
     def _begin_next_scenario(self, now_ns: int) -> FaultScript:
         states = {index: state for index, state in self.states.items() if index not in self.scenario}
-        scenario = self.later_scenarios[0] if self.later_scenarios else ()
+        later = self.later_scenarios
+        has_failed_over = any(self.states[index].elected_ns is not None for index in self.scenario)
+        if later and self._is_first_failover(later[0]) and (has_failed_over or self.is_leader_hidden):
+            later = later[1:]
+        scenario = later[0] if later else ()
         previous = None
         for index in scenario:
             states[index] = FaultState(previous=previous)
@@ -519,7 +559,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
             self,
             states=states,
             scenario=scenario,
-            later_scenarios=self.later_scenarios[1:],
+            later_scenarios=later[1:],
             healed_ns=now_ns,
             recovered_ns=None,
         )
@@ -578,7 +618,9 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         states = dict(self.states)
         for index in (*self.scenario, *self.awaiting_successor):
             state = states[index]
-            has_successor = state.elected_ns is not None or self.is_leader_hidden
+            # In a split brain, the old leader acknowledges writes too.
+            is_from_old_leader = state.leader is not None and event.node == state.leader
+            has_successor = (state.elected_ns is not None and not is_from_old_leader) or self.is_leader_hidden
             if state.stage == "in force" and has_successor and state.served_ns is None:
                 state = replace(state, served_ns=now_ns)
             writes = self.faults[index].writes

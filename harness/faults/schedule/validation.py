@@ -14,6 +14,7 @@ from splitbrain.harness.faults.targets import NAMED, validate, validate_end
 from splitbrain.history.circumstances import LEASE_HOLDER
 from splitbrain.history.holders import ACQUIRE, LOCK_HOLDER
 from splitbrain.interfaces.environment_kind import environment_traits
+from splitbrain.interfaces.lifecycle import LIMIT_S_MAX
 from splitbrain.interfaces.system import Deployment
 from splitbrain.plan import Plan
 from splitbrain.plan.script import SAME_NODE, PlannedFault, PlannedOp, split_target
@@ -122,6 +123,8 @@ def _check_fault(plan: Plan, fault: PlannedFault) -> None:
         raise PlanError("in a scenario, it needs a duration_s and cannot have a trigger.")
     if not fault.scenario and (fault.until not in ("", "served") or fault.cue != "started"):
         raise PlanError('only a fault of a scenario can have a cue or an until other than "served".')
+    if not 0 <= fault.wait_s <= LIMIT_S_MAX:
+        raise PlanError(f"wait_s must be from 0 to {LIMIT_S_MAX:,}, found {fault.wait_s:g}.")
     if fault.writes < 0 or (fault.until == "lagged" and not fault.writes):
         raise PlanError(f"writes must specify by how many writes its node lags, found {fault.writes}.")
     if fault.delay_ms is not None:

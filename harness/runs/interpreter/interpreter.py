@@ -24,6 +24,8 @@ from collections import deque
 from collections.abc import Sequence
 from typing import Final
 
+from msgspec.structs import replace
+
 from splitbrain.base.errors import SplitbrainError
 from splitbrain.generator.context import ThreadContext
 from splitbrain.generator.lift import apply_event, next_op
@@ -56,6 +58,7 @@ class Interpreter:
         random: The stream for all random choices of generators.
         op_timeout_s, nemesis_timeout_s: After this time, an operation of a client or the nemesis ends `info`.
         response_check: Turns malformed responses into `info`.
+        keeps_sessions: Whether a patient client that returns `info` continues its session as the next process.
 
     Attributes:
         problems: Up to `MAX_PROBLEMS` distinct messages about misbehaving clients, for the log.
@@ -73,12 +76,14 @@ class Interpreter:
         op_timeout_s: float,
         nemesis_timeout_s: float = 60.0,
         response_check: ResponseCheck | None = None,
+        keeps_sessions: bool = False,
     ) -> None:
         self.problems: list[str] = []
         self.timeouts = Timeouts(op_timeout_s)
         self._recorder = recorder
         self._response_check = response_check
         self._open_client = open_client
+        self._keeps_sessions = keeps_sessions
         self._nemesis = nemesis
         self._nemesis_timeout_ns = round(nemesis_timeout_s * 1e9)
         self._ctx = ThreadContext.start(concurrency, random, nemesis=nemesis is not None)
@@ -92,6 +97,7 @@ class Interpreter:
         # A thread is a client worker's number, or NEMESIS.
         self._workers: dict[int | str, Worker] = {}
         self._invocations: dict[int | str, Op] = {}  # the latest one of each thread
+        self._sessions: dict[int | str, int | str] = {}  # by thread, the first process of a session that continues
         self._abandoned: list[Worker] = []  # cancelled after a timeout, but perhaps still running
 
         # What the main loop has yet to process.
@@ -233,6 +239,8 @@ class Interpreter:
         thread = ctx.thread(op.process)
         if not ctx.is_free(thread) or ctx.process(thread) != op.process:
             raise SplitbrainError(f"A generator emitted {op.f} for the process {op.process}, which is not free.")
+        if thread in self._sessions:
+            op = replace(op, session=self._sessions[thread])
         recorded = self._recorder.record(op)
         now_ns = recorded.time or 0
         ctx = ctx.busy(thread, now_ns)
@@ -270,6 +278,7 @@ class Interpreter:
         self._abandoned = [other for other in self._abandoned if not other.task.done()]
         self._abandoned.append(worker)
         self._record_completion(worker.thread, op.info("timeout"))
+        self._sessions.pop(worker.thread, None)  # its client was cancelled
 
     def _record_completion(self, thread: int | str, op: Op) -> None:
         if self._response_check is not None and thread != NEMESIS:
@@ -282,6 +291,8 @@ class Interpreter:
         if recorded.type == "info":
             # The operation may still take effect, so its process must not send another one.
             self._ctx = self._ctx.retired(thread)
+            if self._keeps_sessions and thread not in self.timeouts.impatient:
+                self._sessions.setdefault(thread, recorded.process)
         elif recorded.type == "ok":
             latency_ns = (recorded.time or 0) - (self._invocations[thread].time or 0)
             self.timeouts.note_success(thread, latency_ns / 1e9)

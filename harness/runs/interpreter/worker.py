@@ -1,6 +1,6 @@
 """A worker is a task that runs one operation at a time, for one process after another.
 
-A process's client is opened for its first operation and closed after the process is retired. If the client raises an
+A session's client is opened for its first operation and closed after the session has ended. If the client raises an
 exception or returns a completion that doesn't match, the operation ends `info`.
 
 If the client misses its deadline, `abandon` cancels the task and a new worker takes over. The run doesn't wait for the
@@ -108,19 +108,20 @@ class Worker:
 
 
 class ClientInvoker:
-    """Runs a worker's operations on clients. Each process gets a fresh client."""
+    """Runs a worker's operations on clients. Each session gets a fresh client."""
 
-    __slots__ = ("_client", "_open_client", "_process", "_worker")
+    __slots__ = ("_client", "_open_client", "_session", "_worker")
 
     def __init__(self, worker: int, open_client: OpenClient) -> None:
         self._worker = worker
         self._open_client = open_client
         self._client: Client | None = None
-        self._process = -1
+        self._session: int | str = -1
 
     async def invoke(self, op: Op) -> Op:
-        """Run the operation on its process's client, opening that first if needed."""
-        if op.process != self._process:
+        """Run the operation on its session's client, opening that first if needed."""
+        session = op.process if op.session is None else op.session
+        if session != self._session:
             await self.close()
         client = self._client
         if client is None:
@@ -128,11 +129,10 @@ class ClientInvoker:
             try:
                 client = self._open_client(self._worker, op.process)
             except (OSError, SplitbrainError) as error:
-                return op.fail(
-                    shorten_message(Reason.CLIENT.with_message(error), MAX_ERROR_CHARACTERS)
-                )  # nothing was sent
+                message = shorten_message(Reason.CLIENT.with_message(error), MAX_ERROR_CHARACTERS)
+                return op.fail(message)  # nothing was sent
             self._client = client
-            self._process = op.process
+            self._session = session
         return await client.invoke(op)
 
     async def close(self) -> None:

@@ -6,8 +6,10 @@ from collections.abc import Sequence
 from typing import Final
 
 from splitbrain.harness.runs.monitors.audits import AuditMonitor
+from splitbrain.harness.runs.monitors.convergence import ConvergenceMonitor
 from splitbrain.harness.runs.monitors.cpu_load import CpuLoadMonitor
 from splitbrain.harness.runs.monitors.early_stop import StopAtViolation
+from splitbrain.harness.runs.monitors.failovers import FailoverMonitor
 from splitbrain.harness.runs.monitors.leaders import LeaderMonitor
 from splitbrain.harness.runs.monitors.monitor import Monitor
 from splitbrain.harness.runs.monitors.readiness import ReadinessMonitor
@@ -22,6 +24,8 @@ MONITORS: Final[Sequence[type[Monitor]]] = (
     StopAtViolation,
     UpgradeMonitor,
     AuditMonitor,
+    FailoverMonitor,
+    ConvergenceMonitor,
     ReadinessMonitor,
     CpuLoadMonitor,
     ServiceMonitor,

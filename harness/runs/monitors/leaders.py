@@ -19,6 +19,9 @@ class LeaderMonitor(Monitor):
 
     @asynccontextmanager
     async def during_main(self) -> AsyncIterator[None]:
+        self.run.recorder.listeners.append(self.run.leaders.on_event)
+        if not self.run.test.environment.is_simulated:
+            self.run.leaders.record_claims = self.run.recorder.record
         async with self._follow():
             if self.run.test.environment.is_simulated:  # its logs have the elections, and queries would change the run
                 yield
@@ -38,5 +41,4 @@ class LeaderMonitor(Monitor):
         may_need_shards = (run.test.system.has_shards or run.test.clients.queries_roles) and bool(faults)
         if not (is_needed or may_need_inference or may_need_shards):
             return nullcontext()
-        run.recorder.listeners.append(run.leaders.on_event)
         return run.leaders.follow(self._record, is_optional=not is_needed)

@@ -142,7 +142,7 @@ def test_every_workload_queries_every_node_in_the_end(name):
 
 
 def test_on_real_nodes_the_slowest_failed_writes_are_looked_for(monkeypatch):
-    monkeypatch.setattr("splitbrain.workloads.register.FAILED_WRITES_MAX", 2)
+    monkeypatch.setattr("splitbrain.workloads.read_back.FAILED_WRITES_MAX", 2)
     events = []
     for number, wait_ms in enumerate([1, 300, 2, 900]):
         write = Op(process=number, f="write", key=f"w{number}", value=number, time=0)

@@ -24,7 +24,8 @@ from splitbrain.interfaces.system import System
 def test_the_timeline_gets_each_new_leader(claims, leaders, monkeypatch):
     monkeypatch.setattr("splitbrain.harness.faults.leaders.WATCH_S", 0)
     system = System()
-    statuses = (system.find_leaders({node: Status(is_leader=True, term=term)}) for node, term in claims)
+    followers = dict.fromkeys(("n1", "n2"), Status(is_leader=False))
+    statuses = (system.find_leaders(followers | {node: Status(is_leader=True, term=term)}) for node, term in claims)
     events = []
 
     async def cluster_status(cluster):

@@ -418,7 +418,7 @@ def test_the_role_of_a_killed_leader_ends_with_its_process() -> None:
     [
         (("n1",), "n1 | n2 n3", "cut off"),
         (("n1",), "n2 n3 | n4 n5, both see n1", "partition"),
-        (("n1",), "no node hears n1", "partition"),
+        (("n1",), "n1 cannot send", "partition"),
         (("n1", "n2", "n3"), "ring of majorities n1 n2 n3", "partition"),
     ],
 )

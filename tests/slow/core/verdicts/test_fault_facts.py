@@ -58,7 +58,7 @@ def test_the_fault_of_the_guide_is_checked_and_shown_also_without_its_file(tmp_p
     capsys.readouterr()
     assert main(["show", str(run.path), "--format", "terminal"]) == 0
     assert "1 flipped bit" in capsys.readouterr().out
-    assert "<dd>1 flipped bit</dd>" in run.file("report.html").read_text()
+    assert "<dd>1 flipped bit" in run.file("report.html").read_text()
     (fault,) = run.result().faults
     assert describe_fault_start(fault).endswith(" is killed, and a bit flips.")
     assert describe_fault_end(fault) == "n1 is started."

@@ -276,7 +276,7 @@ def test_a_response_that_never_ends_frees_its_thread(store: Store) -> None:
 
 
 def test_read_primary_follows_the_leader_command(store: Store, tmp_path: Path, monkeypatch) -> None:
-    monkeypatch.setattr("splitbrain.harness.clients.http_url.LEADER_POLL_S", 0.01)
+    monkeypatch.setattr("splitbrain.harness.clients.primaries.POLL_S", 0.01)
     leader = tmp_path / "leader"
     leader.write_text("n2")
     port = store.server_port

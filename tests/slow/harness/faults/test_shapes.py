@@ -75,7 +75,7 @@ def test_one_way_blocks_only_one_direction_and_samples_both():
         details.add(shape.detail)
         reversed_cuts = {(destination, source) for source, destination in shape.links}
         assert reversed_cuts.isdisjoint(shape.links)
-    assert details == {"n1 cannot hear", "no node hears n1"}
+    assert details == {"n1 cannot receive", "n1 cannot send"}
 
 
 @pytest.mark.parametrize("seed", range(6))

@@ -262,7 +262,7 @@ def audit_after_a_kill(system, directory):
                 run.inject_fault("stop-kill")
                 await asyncio.sleep(20)
             await run.audit_finally()
-        [(is_held, held_s), (is_still_held, released_s), *_] = announcements
+        (is_held, held_s), (is_still_held, released_s) = announcements[2:4]  # after the wait for replication
         assert is_held
         assert not is_still_held
         return run, released_s - held_s

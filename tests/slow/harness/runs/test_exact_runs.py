@@ -38,6 +38,14 @@ def test_a_run_is_reproduced_from_its_exact_plan(setting):
     assert (third.history_digest, third.digest) == (again.history_digest, again.digest)
 
 
+@pytest.mark.parametrize("workload", ["session", "register"])
+def test_a_run_of_the_failover_schedule_is_reproduced_from_its_exact_plan(workload):
+    plan = {"nemesis": ["partition", "clock-skew"], "concurrency": 4, "rate": 60.0, "time_limit_s": 8.0, "seed": 1}
+    drawn = run_plan(plan | {"workload": workload})
+    assert drawn.result.failovers
+    assert list_events(run_plan(drawn.exact).history) == list_events(drawn.history)
+
+
 def test_a_run_with_readers_and_named_faults_heals_at_the_same_time_from_its_exact_plan():
     drawn = run_plan(msgspec.structs.replace(short_plan("partitions and kills", 3), concurrency=7, rate=20.0))
     assert list_events(run_plan(drawn.exact).history) == list_events(drawn.history)

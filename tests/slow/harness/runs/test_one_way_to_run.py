@@ -160,7 +160,8 @@ def observe_stored(run: Run) -> tuple[str, str]:
 
 def test_every_field_of_a_plan_is_varied() -> None:
     needs_real_nodes = ["custom_faults", "services"]  # see test_custom_faults.py and test_compose_environment.py
-    assert sorted(["name", *VARIATIONS, *needs_real_nodes]) == sorted(Plan.__struct_fields__)
+    resolved = ["failovers", "failover_wait_s"]  # see test_failovers.py
+    assert sorted(["name", *resolved, *VARIATIONS, *needs_real_nodes]) == sorted(Plan.__struct_fields__)
 
 
 @pytest.mark.extended

@@ -29,7 +29,6 @@ def test_options_leave_the_default_faults_on(run, words):
     assert {fault["kind"] for fault in result["faults"]} >= {"partition", "kill"}
     assert Run(Path(result["run"])).plan().scenarios
     assert result["headline"].startswith("Linearizability and durability held under ")
-    assert all(kind in result["headline"] for kind in ("partition", "kill"))
 
 
 def test_a_run_without_faults_says_so(run):

@@ -78,7 +78,7 @@ def test_a_counterexample_says_only_what_the_files_show(name: str, tmp_path: Pat
 @pytest.mark.parametrize(
     ("bug", "seed", "steps"),
     [
-        ("longest-log-wins", 1, ("n1 is elected; its log lacks 202",)),
+        ("longest-log-wins", 2, ("n1 is elected; its log lacks 254",)),
     ],
 )
 def test_a_counterexample_reaches_to_the_operation_that_shows_the_bug(

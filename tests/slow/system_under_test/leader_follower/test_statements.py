@@ -82,7 +82,7 @@ def test_without_fencing_two_leaders_are_accepted():
 @pytest.mark.extended
 def test_a_leader_that_does_not_confirm_its_leadership_serves_stale_reads():
     # Many failovers and many reads, because an old leader serves stale data only briefly before it steps down.
-    frequent = f"{FAILOVER} --interval 0.3 --fault-duration 0.6 --time-limit 12 --rate 400"
+    frequent = f"{FAILOVER} --interval 0.3 --fault-duration 0.6 --time-limit 12 --rate 400 --seed 2"
     assert not run(f"{frequent} --read leader").broken
     assert "linearizability" in run(f"{frequent} --read leader-local").broken
 

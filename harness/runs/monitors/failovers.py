@@ -1,0 +1,72 @@
+"""Requires that a run gets the failover that it waits for."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import AsyncIterator, Iterator, Mapping
+from contextlib import asynccontextmanager
+from typing import ClassVar, Final
+
+from splitbrain.harness.faults.schedule.script import NO_SUCCESSOR
+from splitbrain.harness.health.recorded_run import CoverageRequirement, RecordedRun
+from splitbrain.harness.runs.monitors.monitor import Monitor
+from splitbrain.harness.runs.probe_loop import SILENT_S
+from splitbrain.history.circumstances import LEADER
+from splitbrain.history.op import LEADER_SEEN, Op
+from splitbrain.plan import Plan
+from splitbrain.verdicts.result import CoverageGap
+
+ADVICE_ELECTS: Final = "If the system has no automatic failover, set elects = false (--elects false)."
+
+
+def _need_a_failover(run: RecordedRun) -> Iterator[CoverageGap]:
+    """The shards of a cluster may be too small to elect, so this applies only if there is one leader."""
+    if run.changes_of_leader != 0 or run.shard_count:
+        return
+    heals = [op for op in run.history.fault_events if op.stops and isinstance(op.value, dict)]
+    timed_out = {op.index for op in heals if op.value.get(NO_SUCCESSOR)}
+    isolations = [
+        fault
+        for fault in run.faults
+        if fault.certain_until in timed_out and fault.had_effect and fault.sides and fault.roles == (LEADER,)
+    ]
+    if not isolations:
+        return
+    lengths = " and again for ".join(f"{(fault.healing_ns - fault.start_ns) / 1e9:.0f} s" for fault in isolations)
+    remedy = "raise --election-time" if run.plan.failover_wait_s else "leave out --time-limit, or raise --election-time"
+    yield CoverageGap(
+        f"No failover happened. The leader {isolations[0].nodes[0]} was isolated for {lengths}.",
+        f"{ADVICE_ELECTS} If it needs longer, {remedy}.",
+    )
+
+
+class FailoverMonitor(Monitor):
+    """Tells the user when the run waits for a slow failover."""
+
+    requirements: ClassVar[Mapping[str, CoverageRequirement]] = {"failover": CoverageRequirement((_need_a_failover,))}
+    _notice: asyncio.TimerHandle | None = None
+
+    @staticmethod
+    def applies_to(plan: Plan) -> bool:
+        return plan.nodes > 1 and bool(plan.nemesis) and not plan.has_roles
+
+    @asynccontextmanager
+    async def during_main(self) -> AsyncIterator[None]:
+        if self.run.script.faults and not self.run.test.environment.is_simulated:
+            self.run.recorder.listeners.append(self._on_event)
+        try:
+            yield
+        finally:
+            self._cancel_notice()
+
+    def _on_event(self, event: Op) -> None:
+        if event.stops or event.f == LEADER_SEEN:
+            self._cancel_notice()
+        elif event.starts and event.type == "ok" and (wait_s := self.run.script.faults[event.value["planned"]].wait_s):
+            text = f"Waiting up to {wait_s:.0f} s for a successor of {event.value['nodes'][0]}. {ADVICE_ELECTS}"
+            self._notice = asyncio.get_running_loop().call_later(SILENT_S, logging.getLogger("schedule").warning, text)
+
+    def _cancel_notice(self) -> None:
+        if self._notice is not None:
+            self._notice.cancel()

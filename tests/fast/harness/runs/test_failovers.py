@@ -1,0 +1,104 @@
+"""Runs with the failover schedule wait for the failover, reach both primaries, and report what happened."""
+
+import math
+
+import pytest
+
+from splitbrain.history.op import FINAL_READS, LEADER_SEEN
+from splitbrain.reports.counterexample import build_counterexample
+from splitbrain.reports.counterexample.logs import find_seen_leaders
+from splitbrain.reports.counterexample.sources import CounterexampleSources
+from tests.support.primary_backup import Servers, run_servers
+
+
+def explain(run):
+    events = find_seen_leaders(run.history.fault_events)
+    return build_counterexample(run.result, CounterexampleSources(history=run.history, events=events))
+
+
+def test_a_run_grows_for_a_slow_failover_and_says_so(tmp_path):
+    result = run_servers(Servers(election_s=45), tmp_path).result
+    assert (result.outcome, result.failovers, len(result.faults)) == ("valid", 1, 1)
+    assert 60e9 < result.duration_ns < 75e9
+    assert "Waiting up to 60 s for a successor of n3" in (tmp_path / "clients.log").read_text()
+
+
+def test_a_quick_failover_is_not_retried_and_does_not_extend_the_run(tmp_path):
+    result = run_servers(Servers(), tmp_path).result
+    assert (result.outcome, result.faults[1].roles) == ("valid", ("follower",))
+    assert result.duration_ns < 35e9
+
+
+def test_a_second_isolation_gets_the_failover_that_the_first_did_not(tmp_path):
+    result = run_servers(Servers(ignored_isolations=1), tmp_path, {"election_time": 8}).result
+    assert (result.outcome, result.failovers, len(result.faults)) == ("valid", 1, 2)
+
+
+@pytest.mark.parametrize(
+    ("options", "time_limit_s", "outcome"),
+    [({}, 12, "untested"), ({"elects": False}, 12, "valid"), ({"election_time": 20}, 12, "valid")],
+)
+def test_a_run_without_a_failover_is_untested_if_it_waited_for_one(options, time_limit_s, outcome, tmp_path):
+    result = run_servers(Servers(election_s=math.inf), tmp_path, options, time_limit_s=time_limit_s).result
+    assert result.outcome == outcome
+    assert any("elects = false" in gap.advice for gap in result.gaps) == (outcome == "untested")
+    assert result.duration_ns < (time_limit_s + 6) * 1e9
+
+
+@pytest.mark.parametrize("timing", [{}, {"interval_s": 1}])
+def test_the_first_fault_waits_until_the_replicas_show_a_write(timing, tmp_path):
+    result = run_servers(Servers(joins_s=6), tmp_path, time_limit_s=24, **timing).result
+    assert 6e9 < result.faults[0].start_ns < 7e9
+
+
+def test_two_primaries_that_acknowledge_writes_are_a_split_brain(tmp_path):
+    run = run_servers(Servers(serves_alone_s=math.inf), tmp_path, rate=200, time_limit_s=4)
+    report = explain(run)
+    assert (run.result.outcome, run.result.failovers, report.headline) == ("violation", 1, "Split brain")
+    assert [role.state for role in report.nodes[2].roles] == ["leader", "replaced", "follower"]
+
+
+@pytest.mark.parametrize("check", ["linearizability", "read-your-writes", "monotonic-reads"])
+def test_each_guarantee_shows_the_writes_that_a_failover_discards(check, tmp_path):
+    servers = Servers(election_s=4, serves_alone_s=2)
+    run = run_servers(servers, tmp_path, check=[check], workload="session", rate=100, time_limit_s=9)
+    lost = [key for key in servers.discarded if key.startswith("w")]
+    group = explain(run).groups[0]
+    assert (run.result.outcome, group.headline, group.count) == ("violation", "Lost writes", len(lost))
+
+
+def test_a_loss_that_violates_no_checked_guarantee_is_a_note(tmp_path):
+    servers = Servers(election_s=4, serves_alone_s=2)
+    result = run_servers(servers, tmp_path, check=["monotonic-writes"], rate=100, time_limit_s=9).result
+    assert (result.outcome, result.titles) == ("valid", ())
+    assert "acknowledged writes are gone" in result.notes[0]
+
+
+@pytest.mark.parametrize(
+    ("options", "outcome"), [({}, "untested"), ({"recovery_limit": 9}, "untested"), ({"converges": False}, "valid")]
+)
+def test_two_lasting_claims_are_never_a_violation(options, outcome, tmp_path):
+    result = run_servers(Servers(steps_down=False), tmp_path, options, time_limit_s=9).result
+    assert result.outcome == outcome
+    assert ("n2 and n3 each claim" in result.reason) == (outcome == "untested")
+
+
+def test_sessions_outlive_indeterminate_writes_which_are_read_back(tmp_path):
+    events = run_servers(Servers(election_s=3), tmp_path, rate=200, time_limit_s=7).history.events
+    _, failover, end = [op.index for op in events if op.f in (LEADER_SEEN, FINAL_READS)]
+    reads = [op for op in events[failover:end] if op.f == "read" and op.type == "ok"]
+    writes = [op for op in events[:failover] if op.f == "write" and op.key.startswith("w")]
+    assert {op.key for op in writes if op.type == "info"} & {op.key for op in reads}
+    assert {(op.process, op.key) for op in writes if op.type == "ok"} & {(op.session, op.key) for op in reads}
+
+
+def test_a_late_first_fault_still_waits_long_enough_for_a_failover(tmp_path):
+    result = run_servers(Servers(election_s=math.inf, joins_s=3.9), tmp_path, time_limit_s=12).result
+    assert result.reason.startswith("No failover happened")
+
+
+@pytest.mark.parametrize("converges", [True, False])
+def test_a_replica_that_lags_after_the_recovery_time_is_a_coverage_gap(converges, tmp_path):
+    servers = Servers(stuck_reader="n1")
+    result = run_servers(servers, tmp_path, {"converges": converges}, check=["monotonic-writes"], time_limit_s=9).result
+    assert ("the latest write is missing on n1" in result.reason) == converges
