@@ -48,6 +48,8 @@ def _render_table(head: Sequence[str], rows: Sequence[Iterable[str]]) -> list[st
 def _list_rows(summary: NightlySummary) -> Iterator[tuple[str, ...]]:
     for entry in summary.entries():
         finding = f"{entry.headline}: {entry.why}" if entry.why else entry.headline
+        if entry.why.startswith(entry.headline):
+            finding = entry.why
         run = escape_markdown(sanitize(entry.run))
         if link := _link_run(summary, entry.first):
             run = f"[{run}]({link})"

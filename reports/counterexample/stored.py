@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from functools import partial
+from itertools import pairwise
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -96,7 +97,11 @@ def read_run_contents(
         clocks = clocks.with_anchors(event.time_ns for event in events if not event.is_time_ambiguous)
         events = read_with(clocks)
     if history is not None:
-        events = _with_seen_leaders(events, backdate_takeovers(find_seen_leaders(history.fault_events), history))
+        seen = backdate_takeovers(find_seen_leaders(history.fault_events), history)
+        # A log does not say of which shard a node is the leader.
+        if any(event.shard for event in seen) or not (patterns or _confirms_failovers(events, seen)):
+            events = [event for event in events if event.kind not in ("elected", "deposed", "following")]
+        events = _with_seen_leaders(events, seen)
 
     experiments = read_experiments(run)
     instruments = experiments.instruments
@@ -115,10 +120,18 @@ def read_run_contents(
     )
 
 
+def _confirms_failovers(logged: list[LogEvent], seen: list[LogEvent]) -> bool:
+    """Whether the logs show both sides of each failover that the system reported.
+
+    COMMON_EVENTS may match only some of a system's messages. A missed demotion would be drawn as a split brain.
+    """
+    changes = {(event.kind, event.node) for event in logged}
+    leaders = [event.node for event in seen if not event.is_inferred]
+    return all({("deposed", old), ("elected", new)} <= changes for old, new in pairwise(leaders))
+
+
 def _with_seen_leaders(logged: list[LogEvent], seen: list[LogEvent]) -> list[LogEvent]:
-    """Add the elections that the harness saw, unless the logs have them. A log does not say of which shard."""
-    if any(event.shard for event in seen):
-        logged = [event for event in logged if event.kind not in ("elected", "deposed", "following")]
+    """Add the elections that the harness saw, unless the logs have them."""
     elections = [event for event in logged if event.kind == "elected"]
     if elections:
         # A log has no election for a node that is configured as the first leader, such as PostgreSQL's primary.

@@ -143,7 +143,7 @@ def _explain_group(result: Result, group: AnomalyGroup) -> Why | None:
                 return Why(guaranteed=False, text=text, reason=reason, is_unclear=True)
             if finding.reason == REQUIRED_BY_PLAN:
                 text = _describe_requirement(finding, result.plan.get("check", ()))
-                return Why(guaranteed=True, text=text, reason=finding.reason)
+                return Why(guaranteed=True, text=text, reason="")
             return _format_why(finding)
     return None
 
