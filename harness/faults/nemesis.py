@@ -214,7 +214,7 @@ class FaultNemesis:
         # Faults conflict if they change the same setting. Two of them may share the network only if their links are
         # known to differ.
         slot = runner.kind.slot
-        conflicting = [other for other in others if slot and other.kind.slot == slot and not _replaces(runner, other)]
+        conflicting = [other for other in others if slot and other.kind.slot == slot and not _takes_over(runner, other)]
         has_exact_links = isinstance(runner.fault, Partition) and runner.fault.exact_links is not None
         if conflicting and runner.kind.sets_links and not has_exact_links:
             return op.fail(f"in-force: {conflicting[0].name} is not healed yet")
@@ -309,8 +309,11 @@ class FaultNemesis:
         targeted_fault = replace(runner.context.planned, target=runner.context.target, after=None)
         if cluster_status.is_known or not needs_leader(targeted_fault):
             return cluster_status.leader
-        # A fault that targets another role, while other faults are active, keeps their stand-in.
-        if runner.context.target == LEADER or not others:
+        # The faults of a scenario share their stand-in, unless two of them are meant to replace a leader.
+        scenario = runner.context.planned.scenario
+        related = [other for other in others if scenario and other.context.planned.scenario == scenario]
+        is_shared = bool(related) and not (_replaces_leader(runner) and any(map(_replaces_leader, related)))
+        if not others or (runner.context.target == LEADER and not is_shared):
             self._stand_in_index += 1
         # An application has no leader, so the services behind it stand in.
         behind = self._cluster.backend_nodes - self._cluster.unlinked
@@ -383,12 +386,16 @@ def _with_crash_point(completion: Op, runner: FaultRunner, trigger_node: str | N
     return replace(completion, value={**completion.value, **fields})
 
 
-def _replaces(runner: FaultRunner, other: FaultRunner) -> bool:
+def _takes_over(runner: FaultRunner, other: FaultRunner) -> bool:
     """Whether a partition takes over from an earlier one without a gap, in which a lagging node would catch up."""
     new = runner.context.planned
     old = other.context.planned
     are_partitions = isinstance(runner.fault, Partition) and old.kind == new.kind
     return are_partitions and old.scenario == new.scenario and old.until == "last"
+
+
+def _replaces_leader(runner: FaultRunner) -> bool:
+    return runner.context.target == LEADER and runner.kind.effect != "shifts clocks"
 
 
 def _occupies_nodes(kind: FaultKind) -> bool:

@@ -221,6 +221,8 @@ def _need_service(run: RecordedRun) -> Iterator[CoverageGap]:
 
     of_the_phase = f"of the {length_s:.1f} s before the final reads"
     advice = ADVICE_MILDER_FAULTS if run.faults else FIX_ERRORS
+    if run.faults and run.plan.failovers:
+        advice = "Give the cluster more time between its failovers: raise --time-limit."
     last_pause_s = pauses_s[-1]
     # A crash at a file system call fires whether the cluster serves or not, so the cluster's time counts from the last
     # one.
@@ -611,6 +613,8 @@ def _note_an_unchanged_leader(run: RecordedRun) -> Iterator[CoverageGap]:
         is_random = run.plan.target in (AUTO_TARGET, "random") and not run.plan.faults
         was_isolated = any(fault.roles == (LEADER,) and fault.facts.effect == "partitions" for fault in run.faults)
         hint = " Try --target leader." if caveat and is_random and not was_isolated else ""
+        if run.plan.failovers:  # the schedule has targeted the leader
+            hint = "" if run.plan.failover_wait_s else " Leave out --time-limit to wait for one."
         yield CoverageGap(
             f"No leader change was observed.{hint}",
             is_tolerated=True,

@@ -412,6 +412,9 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
             if fault.wait_s and state.elected_ns is not None:  # clients may be unable to reach the successor
                 return min(limit_ns, state.elected_ns + self.pace.wait_max_ns)
             return limit_ns
+        if fault.wait_s:
+            # The isolated node has timeouts of its own, after which it may continue without a quorum.
+            return max(event_ns, state.began_ns + min(to_ns(self.elect_s), self.pace.wait_max_ns // 2))
         if self.is_leader_hidden:
             return max(event_ns, state.began_ns + round(self.pace.elect_ns * HIDDEN_ELECTION_SHARE))
         return event_ns

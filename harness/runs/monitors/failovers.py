@@ -34,7 +34,7 @@ def _need_a_failover(run: RecordedRun) -> Iterator[CoverageGap]:
     if not isolations:
         return
     lengths = " and again for ".join(f"{(fault.healing_ns - fault.start_ns) / 1e9:.0f} s" for fault in isolations)
-    remedy = "raise --election-time" if run.plan.failover_wait_s else "leave out --time-limit, or raise --election-time"
+    remedy = "raise --election-time" if run.plan.failover_wait_s else "leave out --time-limit"
     yield CoverageGap(
         f"No failover happened. The leader {isolations[0].nodes[0]} was isolated for {lengths}.",
         f"{ADVICE_ELECTS} If it needs longer, {remedy}.",

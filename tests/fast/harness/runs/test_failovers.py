@@ -1,13 +1,16 @@
 """Runs with the failover schedule wait for the failover, reach both primaries, and report what happened."""
 
 import math
+from datetime import UTC, datetime
 
 import pytest
 
+from splitbrain.archive.store import Run
 from splitbrain.history.op import FINAL_READS, LEADER_SEEN
 from splitbrain.reports.counterexample import build_counterexample
 from splitbrain.reports.counterexample.logs import find_seen_leaders
 from splitbrain.reports.counterexample.sources import CounterexampleSources
+from splitbrain.reports.counterexample.stored import read_run_contents
 from tests.support.primary_backup import Servers, run_servers
 
 
@@ -27,6 +30,7 @@ def test_a_quick_failover_is_not_retried_and_does_not_extend_the_run(tmp_path):
     result = run_servers(Servers(), tmp_path).result
     assert (result.outcome, result.faults[1].roles) == ("valid", ("follower",))
     assert result.duration_ns < 35e9
+    assert result.faults[0].stop_ns - result.faults[0].start_ns >= 5e9
 
 
 def test_a_second_isolation_gets_the_failover_that_the_first_did_not(tmp_path):
@@ -102,3 +106,17 @@ def test_a_replica_that_lags_after_the_recovery_time_is_a_coverage_gap(converges
     servers = Servers(stuck_reader="n1")
     result = run_servers(servers, tmp_path, {"converges": converges}, check=["monotonic-writes"], time_limit_s=9).result
     assert ("the latest write is missing on n1" in result.reason) == converges
+
+
+def test_a_log_that_shows_elections_but_no_demotion_does_not_decide_the_roles(tmp_path):
+    result = run_servers(Servers(), tmp_path, time_limit_s=6).result
+    now = datetime.now(UTC).isoformat()
+    (tmp_path / "log.jsonl").write_text(f'{{"event": "history", "at": "{now}", "clock_ns": 0}}\n')
+
+    def list_logged(old_leader_says):
+        (tmp_path / "nodes/n2/server.log").write_text(f"{now} became leader\n")
+        (tmp_path / "nodes/n3/server.log").write_text(f"{now} {old_leader_says}\n")
+        return sorted(event.kind for event in read_run_contents(Run(tmp_path), result, {}).sources.events if event.log)
+
+    assert list_logged("stepping down") == ["deposed", "elected"]
+    assert list_logged("demoted self") == []
