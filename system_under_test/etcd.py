@@ -78,7 +78,7 @@ def read_own_copy(send: Callable[..., Any], keys: Sequence[str]) -> dict[str, st
     reads = [{"request_range": {"key": encode(key), "serializable": True}} for key in keys]
     response = send("kv/txn", success=reads)
     pairs = [pair for each in response["responses"] for pair in each["response_range"].get("kvs", [])]
-    return {decode(pair["key"]): f"revision {pair['mod_revision']}: {decode(pair['value'])}" for pair in pairs}
+    return {decode(pair["key"]): f"revision {pair['mod_revision']}: {decode(pair.get('value', ''))}" for pair in pairs}
 
 
 def read_status(http: HTTPConnectionPool) -> sb.Status:
@@ -121,7 +121,7 @@ class EtcdStore:
         pairs = response.get("kvs")  # the gateway omits fields that are empty, zero or false
         if not pairs:
             return None, 0
-        return decode(pairs[0]["value"]), int(pairs[0]["mod_revision"])
+        return decode(pairs[0].get("value", "")), int(pairs[0]["mod_revision"])
 
     def scan(self, first: str, last: str) -> dict[str, tuple[str, int]]:
         """Return the text and the version of every key from `first` to `last`."""
@@ -129,7 +129,7 @@ class EtcdStore:
         rows = {}
         for pair in response.get("kvs", []):
             key = decode(pair["key"])
-            rows[key] = (decode(pair["value"]), int(pair["mod_revision"]))
+            rows[key] = (decode(pair.get("value", "")), int(pair["mod_revision"]))
         return rows
 
     def put(self, key: str, text: str, version: int | None = None) -> int | None:

@@ -38,7 +38,7 @@ def parse_event(event: Mapping[str, Any]) -> list[Any]:
 
 def parse_value(pair: Mapping[str, Any]) -> Any:
     """Return the value of a key-value pair; None if it has none, as after a delete."""
-    return parse_or_describe(decode(pair.get("value", "")))
+    return parse_or_describe(decode(pair["value"])) if "value" in pair else None
 
 
 def parse_version(response: Mapping[str, Any]) -> tuple[int, int]:

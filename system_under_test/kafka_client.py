@@ -113,7 +113,7 @@ def list_partitions(topic: str, offsets: Mapping[str, int]) -> list[TopicPartiti
 
 def parse_message(message: Any) -> int | str:
     """Return the value of a message: a number, or a padded text."""
-    text = message.value().decode(errors="replace")
+    text = (message.value() or b"").decode(errors="replace")
     return int(text) if text.isdecimal() else str(text)
 
 
@@ -427,6 +427,8 @@ class KafkaClient:
         # A consumer of committed messages would learn only where the first open transaction begins.
         with closing(self._open_consumer({"isolation.level": "read_uncommitted"})) as consumer:
             topic = consumer.list_topics(self._topic, self._remaining_s()).topics[self._topic]
+            if topic.error is not None:
+                raise KafkaException(topic.error)
             for state in topic.partitions.values():
                 if len(state.isrs) < len(state.replicas):
                     raise sb.Refused("not-in-sync")
@@ -469,5 +471,7 @@ def describe_error(error: KafkaException | TimeoutError) -> str:
     if isinstance(error, TimeoutError):
         return "timeout"
     cause = error.args[0]
+    if cause.code() == KafkaError.UNKNOWN_TOPIC_OR_PART:
+        return sb.Reason.NO_DATA.with_message(cause.str())
     code = cause.name().strip("_").lower().replace("_", "-")  # "_TIMED_OUT" becomes "timed-out"
     return f"{code}: {cause.str()}"

@@ -32,6 +32,8 @@ READ = sb.Option(
 NAMESPACE = "/api/v1/namespaces/default"
 CONFIG_MAPS = f"{NAMESPACE}/configmaps"
 NODES = "/api/v1/nodes"
+REJECTIONS = (400, 401, 403, 404, 405, 409, 410, 413, 415, 422, 429)
+"""The statuses that come before or instead of a write. After any other error, etcd may still commit."""
 NETWORK_POLL_S = 0.3
 STREAM_S = 6
 """The server ends a stream after this time, and sends a bookmark two seconds before. Else it sends one per minute."""
@@ -60,8 +62,7 @@ def send_request(
     if status in unless:
         return None
     message = response.get("message") if isinstance(response, dict) else response
-    # After a timeout or an error of the server, etcd may still commit. Other errors come before or instead of a write.
-    if status < HTTPStatus.INTERNAL_SERVER_ERROR:
+    if status in REJECTIONS:
         raise sb.Refused(f"{status} {message}")
     raise OSError(f"{status} {message}")
 
@@ -171,7 +172,12 @@ class ConfigMapStore:
     def _parse(self, config_map: Mapping[str, Any] | None) -> tuple[str | None, int]:
         if config_map is None:
             return None, 0
-        return config_map["data"]["text"], self.session.note(config_map)
+        return _get_text(config_map), self.session.note(config_map)
+
+
+def _get_text(config_map: Mapping[str, Any]) -> str:
+    """Return the stored text; "" if a corrupt ConfigMap has none."""
+    return str(config_map.get("data", {}).get("text", ""))
 
 
 def _build_config_map(key: str, text: str) -> dict[str, Any]:
@@ -198,7 +204,7 @@ class KubernetesClient(WatchingClient):
         key = resource["data"]["key"]
         if line["type"] == "DELETED":
             return [["delete", key, None, revision]]
-        return [["put", key, parse_or_describe(resource["data"]["text"]), revision]]
+        return [["put", key, parse_or_describe(_get_text(resource)), revision]]
 
     async def _read(self, op: Op, store: Any) -> Op:
         """Also record the API server's revision. That distinguishes a lagging cache from a lost write."""
@@ -229,7 +235,7 @@ class KubernetesClient(WatchingClient):
         listing = await self._call(send_request, store.api, "GET", f"{CONFIG_MAPS}?{urlencode(query)}")
         if not listing["items"]:
             return op.ok(value=None)
-        return op.ok(value=parse_or_describe(listing["items"][0]["data"]["text"]))
+        return op.ok(value=parse_or_describe(_get_text(listing["items"][0])))
 
     async def _put(self, op: Op, store: Any) -> Op:
         revision = await self._save(store, op.key, op.value)

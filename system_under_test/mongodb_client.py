@@ -183,7 +183,7 @@ class MongodbStore:
             document = documents.find_one({"_id": key}, session=session)
         if document is None:
             return None, NO_DOCUMENT
-        return document["text"], document["text"]
+        return get_text(document), get_text(document)
 
     @contextmanager
     def _visit(self, node: str, *, is_causal: bool) -> Iterator[ClientSession]:
@@ -216,6 +216,12 @@ class MongodbStore:
         return session.client[self.database][self.collection]
 
 
+def get_text(document: Mapping[str, Any]) -> str:
+    """Return the text of a document. If a corrupt one has none, return a description that is not JSON."""
+    text = document.get("text")
+    return text if isinstance(text, str) else repr(document)
+
+
 def _list_servers(pool: MongoClient[Any]) -> list[ServerDescription]:
     """List what a pool has last heard from its node."""
     return list(pool.topology_description.server_descriptions().values())
@@ -231,7 +237,8 @@ def _run_micro_op(documents: Collection[Any], session: ClientSession, f: str, ke
     value = argument
     if f != "w":
         document = documents.find_one({"_id": key}, session=session)
-        current = None if document is None else json.loads(document["text"])
+        text = None if document is None else get_text(document)
+        current = sb.parse_value(key, text, object if f == "r" else list)
         if f == "r":
             return current
         value = [*(current or []), argument]

@@ -13,7 +13,7 @@ from pymysql.cursors import DictCursor
 
 from splitbrain.harness import products as sb
 from splitbrain.harness.clients.url_tls import TlsMode, make_client_context
-from splitbrain.harness.products.sql import INSERT, LEVELS
+from splitbrain.harness.products.sql import INSERT, LEVELS, NO_TABLE
 from splitbrain.interfaces.conditions import TRANSACTIONS
 
 OPERATOR_S = 30
@@ -84,11 +84,14 @@ SETTINGS = {
 REJECTIONS = {
     1020: "40001",  # the row has changed since the transaction's snapshot
     1047: "55000",  # a Galera node outside the primary component takes no statements
+    1049: "42S02",  # the database does not exist
     1062: "23505",  # duplicate key
+    1146: "42S02",  # the table does not exist
     1205: "40001",  # the wait for a lock timed out
     1213: "40001",  # deadlock, or a conflict in Galera's certification
     1290: "25006",  # the server is read-only
     1406: "22001",  # the value is too long
+    1932: "42S02",  # the storage engine has lost the table
 }
 """The standard SQLSTATE of each error number that says: nothing happened. The servers send HY000 for many of them."""
 
@@ -187,7 +190,10 @@ class MysqlConnection:
 
     def __init__(self, node: sb.Node, timeout_s: float) -> None:
         self.node = node
-        self._driver = log_in(node, "client", timeout_s)
+        try:
+            self._driver = log_in(node, "client", timeout_s)
+        except pymysql.Error as error:
+            raise StatementError(error) from error
 
     def execute(self, statement: str, parameters: Sequence[Any] | None = None) -> Any:
         """Run a statement, and return its cursor."""
@@ -227,16 +233,21 @@ class MysqlClients(sb.Sql):
         if not writable:
             return MysqlConnection(node, timeout_s)
         others = [other for other in node.members.nodes if other is not node]
-        problem = ""
+        errors = {}
         for candidate in [node, *others]:
             try:
                 connection = connect_if_primary(candidate, timeout_s)
-            except pymysql.Error as error:
-                problem = problem or f"; {candidate.name}: {error}"
+            except StatementError as error:
+                errors[candidate.name] = error
                 continue
             if connection is not None:
                 return connection
-        raise OSError(f"no node accepts writes{problem}")
+        if not errors:
+            raise OSError("no node accepts writes")
+        name, first = next(iter(errors.items()))
+        if name == node.name and first.sqlstate in NO_TABLE:
+            raise first
+        raise OSError(f"no node accepts writes; {name}: {first}")
 
     def node_of(self, connection: MysqlConnection, node: sb.Node) -> str:
         return connection.node.name

@@ -28,6 +28,7 @@ REPLICAS_MAX = 5
 CREATE_TRIES = 80
 RESTART_AT_TRY = 20
 CREATE_PAUSE_S = 0.5
+DELETE_MARKER = {"KV-Operation": "DEL"}
 EXPECTED_SEQUENCE = "Nats-Expected-Last-Subject-Sequence"
 # JetStream error codes.
 NO_SUITABLE_PEERS = 10005
@@ -172,9 +173,9 @@ class NatsStore:
             # Nobody serves direct reads of a stream that is gone. Only its API says that it does not exist.
             await self.jetstream.stream_info(self.stream)
             raise
-        if not message.data:  # the marker of a deletion
+        if DELETE_MARKER.items() <= (message.headers or {}).items():
             return None, message.seq
-        return message.data.decode(errors="replace"), message.seq
+        return (message.data or b"").decode(errors="replace"), message.seq
 
     async def put(self, key: str, text: str, version: int | None = None) -> int | None:
         headers = None
@@ -184,7 +185,7 @@ class NatsStore:
 
     async def delete(self, key: str) -> bool:
         """Write the bucket's delete marker for a key."""
-        await self.publish(key, "", {"KV-Operation": "DEL"})
+        await self.publish(key, "", dict(DELETE_MARKER))
         return True
 
     async def publish(self, key: str, text: str, headers: dict[str, str] | None) -> int | None:

@@ -115,7 +115,7 @@ class ZooKeeperStore:
             content, stat = self.wait(self.session.get_async(f"/{key}"))
         except NoNodeError:
             return None, 0
-        return content.decode(errors="replace"), stat.version + 1
+        return decode(content), stat.version + 1
 
     def put(self, key: str, text: str, version: int | None = None) -> int | None:
         if version is None:
@@ -165,6 +165,11 @@ class ZooKeeperStore:
     def close(self) -> None:
         self.session.stop()
         self.session.close()
+
+
+def decode(content: bytes | None) -> str:
+    """Decode the content of a znode, even if it is corrupt."""
+    return (content or b"").decode(errors="replace")
 
 
 def parse_status(response: str) -> sb.Status:
@@ -282,6 +287,10 @@ class ZooKeeper(sb.KeyValue):
         session.start(timeout=timeout_s / 2)  # a session that came after the deadline would never be closed
         return ZooKeeperStore(session, read=options["read"], timeout_s=timeout_s)
 
+    def classify_error(self, error: BaseException) -> sb.Reason | None:
+        """The store handles the missing znode of a key, so any other is the root of the run."""
+        return sb.Reason.NO_DATA if isinstance(error, NoNodeError) else super().classify_error(error)
+
     def read_replica(self, node: sb.Node, keys: Sequence[str], options: Mapping[str, Any]) -> dict[str, str]:
         """A server serves reads from its own copy."""
         texts = {}
@@ -290,7 +299,7 @@ class ZooKeeper(sb.KeyValue):
             for key, request in requests.items():
                 with suppress(NoNodeError):
                     content, stat = store.wait(request)
-                    texts[key] = f"version {stat.version}: {content.decode()}"
+                    texts[key] = f"version {stat.version}: {decode(content)}"
         return texts
 
 

@@ -17,6 +17,7 @@ from splitbrain.harness.analysis import results
 from splitbrain.harness.analysis.verification import verify_verdicts
 from splitbrain.harness.health.activity import Coverage
 from splitbrain.harness.health.availability import Availability
+from splitbrain.harness.health.corrupt_values import check_integrity
 from splitbrain.harness.health.statistics import Statistics
 from splitbrain.history import History
 from splitbrain.history.fault_effects import assess_faults
@@ -60,6 +61,8 @@ def analyze(
     verdicts = [with_symptoms(history, verdict, checkers_by_name.get(verdict.checker), budget) for verdict in verdicts]
 
     # From here on, verdicts are only added, and never edited.
+    if corruption := check_integrity(history):
+        verdicts.append(corruption)
     if run is not None:
         from splitbrain.harness.analysis.run_result import build_run_result  # it loads what runs need
 

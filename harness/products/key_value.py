@@ -12,7 +12,8 @@ existed, and for which the product adds "delete" to its operations; and the attr
 the contacted one executes an operation.
 
 This module classifies errors. `Refused` and a refused connection mean that the operation did not happen. Any
-other error leaves a write indeterminate, and fails a read.
+other error leaves a write indeterminate, and fails a read. A store that parses texts itself uses `parse_value`, so
+that a corrupt one is reported.
 """
 
 from __future__ import annotations
@@ -21,6 +22,7 @@ import asyncio
 import json
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import suppress
 from typing import Any, Final, NamedTuple, Protocol
 
 import msgspec
@@ -30,7 +32,7 @@ from splitbrain.base.clock import sleep_s
 from splitbrain.base.words import shorten_message
 from splitbrain.history.functions import may_write
 from splitbrain.history.op import CLAIMS, Op, Version
-from splitbrain.history.reasons import Reason
+from splitbrain.history.reasons import DAMAGED, Reason
 from splitbrain.history.scans import SCANS, WRITES, select_rows
 from splitbrain.interfaces.clients import SLOW_REQUEST
 from splitbrain.interfaces.product_protocol import Members
@@ -44,12 +46,17 @@ RECONNECT_PAUSE_S: Final = 0.05
 ERROR_MAX: Final = 200
 SLOW_EVERY: Final = 8
 """A client pauses at every nth opportunity."""
+NUMBER: Final = int | float
 ALL_KEYS: Final = ("\0", "\U0010ffff")
 """The range that a predicate has to scan."""
 
 
 class Refused(Exception):  # noqa: N818 (it is a result, not a failure)
     """Raised by a `Store` for a definite failure (`fail`): the operation did not happen and never will."""
+
+
+class CorruptValueError(Refused):
+    """An operation read a value that no client can have written, and stopped before it changed anything."""
 
 
 class Pauses:
@@ -185,6 +192,9 @@ class KeyValueClient:
             return Reason.TIMEOUT
         message = shorten_message(f"{type(error).__name__}: {error}", ERROR_MAX)
         cause = error.__cause__ if isinstance(error, Refused) else None
+        for raised in (error, cause):
+            if isinstance(raised, CorruptValueError):
+                return Reason.CORRUPT.with_message(raised)
         reason = self._product.classify_error(cause or error)
         return reason.with_message(message) if reason else message
 
@@ -222,7 +232,7 @@ class KeyValueClient:
                 return op.ok(version=self._version(new_version))
 
     async def _append(self, op: Op, store: Store) -> Op:
-        _, version = await self._update(store, op.key, lambda elements: [*(elements or []), op.value])
+        _, version = await self._update(store, op.key, list, lambda elements: [*(elements or []), op.value])
         return op.ok(version=version)
 
     _add = _append
@@ -231,18 +241,19 @@ class KeyValueClient:
         def remove(elements: Any) -> list[Any]:
             return [element for element in elements or () if element != op.value]
 
-        _, version = await self._update(store, op.key, remove)
+        _, version = await self._update(store, op.key, list, remove)
         return op.ok(version=version)
 
     async def _contains(self, op: Op, store: Store) -> Op:
-        read = await self._read(op, store)
-        return op.ok(value=op.value in (read.value or ()), version=read.version)
+        text, version = await self._call(store.get, str(op.key))
+        elements = parse_value(op.key, text, list)
+        return op.ok(value=op.value in (elements or ()), version=self._version(version))
 
     async def _increment(self, op: Op, store: Any) -> Op:
         if hasattr(store, "increment"):
             self._is_writing = True
             return op.ok(value=await self._call(store.increment, str(op.key), op.value))
-        number, _ = await self._update(store, op.key, lambda number: (number or 0) + op.value)
+        number, _ = await self._update(store, op.key, NUMBER, lambda number: (number or 0) + op.value)
         return op.ok(value=number)
 
     async def _transfer(self, op: Op, store: Any) -> Op:
@@ -261,7 +272,8 @@ class KeyValueClient:
             rows, ranges = await self._load_rows(store, op.value)
             # A deleted key leaves no version in its range, so the scanned rows are compared one by one as well.
             versions = {key: version for key, (_, version) in rows.items()}
-            values = {key: _parse(text) for key, (text, _) in rows.items()}
+            lists = {str(key) for f, key, _ in op.value if f == "append"}
+            values = {key: parse_value(key, text, list if key in lists else object) for key, (text, _) in rows.items()}
             micro_ops, changed_keys = run_micro_ops(op.value, values)
             texts: dict[str, str | None] = {}
             for key in changed_keys:
@@ -291,16 +303,18 @@ class KeyValueClient:
                 rows |= scanned
         return rows, ranges
 
-    async def _load_latest(self, store: Store, key: Any) -> tuple[Any, int]:
+    async def _load_latest(self, store: Store, key: Any, expected: Any = object) -> tuple[Any, int]:
         """Read the value and the version that an update builds on."""
         get_latest = getattr(store, "get_latest", store.get)
         text, version = await self._call(get_latest, str(key))
-        return _parse(text), version
+        return parse_value(key, text, expected), version
 
-    async def _update(self, store: Store, key: Any, change: Callable[[Any], Any]) -> tuple[Any, Version | None]:
-        """Read, apply `change`, and write back. Start over if another client wrote in between."""
+    async def _update(
+        self, store: Store, key: Any, expected: Any, change: Callable[[Any], Any]
+    ) -> tuple[Any, Version | None]:
+        """Read a value of the `expected` type, apply `change`, and write back. Start over after a concurrent write."""
         while True:
-            old_value, version = await self._load_latest(store, key)
+            old_value, version = await self._load_latest(store, key, expected)
             new_value = change(old_value)
             await self._pause()
             new_version = await self._save(store, key, new_value, version)
@@ -415,14 +429,22 @@ def run_micro_ops(micro_ops: list[Any], values: dict[str, Any]) -> tuple[list[An
     return results, changed
 
 
-def _parse(text: str | None) -> Any:
-    """Parse a stored text. A missing key has the value None."""
-    return json.loads(text or "null")
+def parse_value(key: Any, text: str | None, expected: Any = object) -> Any:
+    """Parse the stored text of a key. A missing key has the value None.
+
+    Raises:
+        CorruptValueError: The text is not JSON, or its value is neither null nor of the `expected` type.
+    """
+    with suppress(ValueError):
+        value = None if text is None else json.loads(text)
+        if value is None or isinstance(value, expected):
+            return value
+    raise CorruptValueError(f"{key} holds {text!r:.60}")
 
 
 def parse_or_describe(text: str | None) -> Any:
     """Parse a read's text. Corrupt text becomes a value that was never written, which checkers report."""
     try:
-        return _parse(text)
+        return None if text is None else json.loads(text)
     except ValueError:
-        return f"damaged: {text!r:.24}"
+        return f"{DAMAGED}{text!r:.24}"

@@ -19,7 +19,15 @@ import json
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
-from splitbrain.harness.products.key_value import KeyValue, Pauses, Refused, reads_own_node
+from splitbrain.harness.products.key_value import (
+    NUMBER,
+    CorruptValueError,
+    KeyValue,
+    Pauses,
+    Refused,
+    parse_value,
+    reads_own_node,
+)
 from splitbrain.history.functions import OPENING_BALANCE
 from splitbrain.history.reasons import Reason
 from splitbrain.history.scans import COMPARISONS, SCANS, WRITES
@@ -47,6 +55,7 @@ DUPLICATE: Final = "23"
 """The class of violated constraints. Our table has only its primary key to violate."""
 ROLLBACK: Final = "40"
 READ_ONLY: Final = "25006"
+NOT_A_NUMBER: Final = "22P02"
 NO_TABLE: Final = ("42P01", "42S02")
 UNKNOWN: Final = "40003"
 """The server does not know whether the statement happened. All other codes of class 40 are rollbacks."""
@@ -213,7 +222,7 @@ class SqlStore:
         return True
 
     def _read_balance(self, connection: Any, bank: str, account: str) -> Any:
-        balance = self._run_micro_op(connection, "r", f"{bank}:{account}", None)
+        balance = _read_value(connection, f"{bank}:{account}", NUMBER)
         return OPENING_BALANCE if balance is None else balance
 
     @contextlib.contextmanager
@@ -246,14 +255,9 @@ class SqlStore:
     def _run_micro_op(self, connection: Any, f: str, key: Any, argument: Any) -> Any:
         """Run one micro-operation of a transaction, and return the value to record for it."""
         if f in SCANS:
-            if f == "rr":  # the key is [first, last]
-                cursor = connection.execute(READ_RANGE, key)
-            else:  # it is a predicate, such as [">", 100]
-                cursor = connection.execute(READ_MATCHING[key[0]], key[1:])
-            return {name: json.loads(text) for name, text in cursor.fetchall()}
+            return {name: parse_value(name, text) for name, text in _scan(connection, f, key)}
         if f == "r":
-            row = connection.execute(READ, (str(key),)).fetchone()
-            return json.loads(row[0]) if row else None
+            return _read_value(connection, str(key))
         text = json.dumps(argument)
         if f == "append":
             connection.execute(self._product.append, (str(key), f"[{text}]", text))
@@ -319,6 +323,23 @@ class SqlStore:
         else:
             self.served_by = self._node.name
         return connection
+
+
+def _read_value(connection: Any, key: str, expected: Any = object) -> Any:
+    row = connection.execute(READ, (key,)).fetchone()
+    return parse_value(key, row[0], expected) if row else None
+
+
+def _scan(connection: Any, f: str, query: Sequence[Any]) -> Any:
+    """Return the rows (key, text) of a range, [first, last], or of a predicate, such as [">", 100]."""
+    if f == "rr":
+        return connection.execute(READ_RANGE, query).fetchall()
+    try:
+        return connection.execute(READ_MATCHING[query[0]], query[1:]).fetchall()
+    except Exception as error:
+        if _sqlstate(error) == NOT_A_NUMBER:  # a text begins like a number, and is none
+            raise CorruptValueError(describe(error)) from error
+        raise
 
 
 def _sqlstate(error: BaseException | None) -> str:

@@ -27,6 +27,8 @@ class Reason(StrEnum):
     THROTTLED = "throttled"
     NO_DATA = "no-data"
     """The table, stream or bucket that holds the run's data does not exist."""
+    CORRUPT = "corrupt-value"
+    """The operation read a stored value that no client can have written."""
     CLIENT = "client"
     """The client failed. That says nothing about the server."""
     UNSUPPORTED = "unsupported"
@@ -39,6 +41,9 @@ class Reason(StrEnum):
         """Return the error of a completion."""
         return f"{self}: {message}"
 
+
+DAMAGED: Final = "damaged value: "
+"""Begins the result of a successful read whose stored text cannot be parsed."""
 
 _BY_CODE: Final = {reason.value: reason for reason in Reason}
 

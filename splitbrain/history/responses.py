@@ -16,7 +16,7 @@ import msgspec
 
 from splitbrain.history.header import Header
 from splitbrain.history.op import Op, Version, encode_canonical
-from splitbrain.history.reasons import Reason
+from splitbrain.history.reasons import DAMAGED, Reason
 from splitbrain.history.shapes import fits
 from splitbrain.history.validate import MODELS, EventCheck, quote_value
 
@@ -46,6 +46,9 @@ class ResponseCheck:
                 problem = self._describe_misfit(_as_recorded(invocation), _as_recorded(op))
         except (TypeError, ValueError, OverflowError):
             problem = f"the response to {op.f} is not JSON"
+        if problem and isinstance(op.value, str) and op.value.startswith(DAMAGED):
+            # The model has no strings, but that is the server's fault, not the client's.
+            return invocation.fail(Reason.CORRUPT.with_message(op.value.removeprefix(DAMAGED)), node=op.node)
         if problem:
             return invocation.info(Reason.MALFORMED.with_message(problem), value=None, node=op.node)
         return op

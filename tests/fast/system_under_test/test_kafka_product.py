@@ -43,7 +43,7 @@ def driver(monkeypatch):
 
     driver.produce.side_effect = produce
     driver.partition = Mock(isrs=[1, 2], replicas=[1, 2])
-    driver.list_topics.return_value.topics = {kafka_metadata.TOPIC: Mock(partitions={0: driver.partition})}
+    driver.list_topics.return_value.topics = {kafka_metadata.TOPIC: Mock(partitions={0: driver.partition}, error=None)}
     monkeypatch.setattr(kafka_client, "Producer", lambda _settings: driver)
     monkeypatch.setattr(kafka_client, "Consumer", lambda _settings: driver)
     monkeypatch.setattr(kafka_client, "ABORT_FRACTION", 0)
