@@ -9,7 +9,7 @@ from typing import Any, Final
 from splitbrain.archive.manifests import write_exit_code
 from splitbrain.archive.store import Run
 from splitbrain.base import shutdown
-from splitbrain.base.errors import SplitbrainError, StoreError, UndoError
+from splitbrain.base.errors import SplitbrainError
 from splitbrain.harness.campaigns.planned_runs import WorkerResult
 from splitbrain.harness.campaigns.statistics import describe_rate
 from splitbrain.verdicts.verdict import FAILED, INTERRUPTED_CODE, are_enough_decided
@@ -114,12 +114,11 @@ class CampaignResult:
     def final_exit_code(self, exit_code: int | None = None) -> int:
         """Return the code with which the process will exit after `finish(exit_code)`, even if that raises."""
         code = self.exit_code if exit_code is None else exit_code
-        if self.is_interrupted:
-            return UNEXPECTED_CODE if code == UNEXPECTED_CODE else INTERRUPTED_CODE
-        # Report a violation even if the disk is full, or the cleanup has failed.
-        if self.error is None or (code == UNEXPECTED_CODE and isinstance(self.error, StoreError | UndoError)):
+        if code == UNEXPECTED_CODE:  # no later failure hides a violation
             return code
-        return self.error.exit_code
+        if self.is_interrupted:
+            return INTERRUPTED_CODE
+        return code if self.error is None else self.error.exit_code
 
     def finish(self, exit_code: int | None = None) -> int:
         """Finish a command that has printed its results, and put its exit code on the manifest.
