@@ -35,7 +35,7 @@ AND_MARKS :=
 
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
-.PHONY: help setup demo lint format type bench torture docs reference pictures dist lock clean develop
+.PHONY: help setup demo lint format type bench mutants torture docs reference pictures dist lock clean develop
 .PHONY: test test-core test-all test-slow test-system test-clusters test-browser test-real-time test-simulations
 .PHONY: slow-beside-system simulations-beside-real-time
 
@@ -109,11 +109,14 @@ format: develop ## format the code, and fix what ruff can fix
 	$(BIN)/ruff check --fix .
 
 # These need arguments, or are the servers that a benchmark starts.
-NOT_IN_BENCH := benchmarks/findings/% benchmarks/runs/fault_%.py benchmarks/runs/mongodb_rollback.py
+NOT_IN_BENCH := benchmarks/mutation/% benchmarks/findings/% benchmarks/runs/fault_%.py benchmarks/runs/mongodb_rollback.py
 bench: develop ## measure: the programs in benchmarks/, one after another (ONLY=checkers: those in that directory)
 	@set -e; for file in $(filter-out $(NOT_IN_BENCH),$(sort $(wildcard benchmarks/$(ONLY)/[a-z]*.py))); do \
 		echo "== $$file"; $(BIN)/python "$$file"; \
 	done
+
+mutants: develop ## mutation testing: a random sample of the code that can change a verdict (ARGS=--help)
+	env PYTHONHASHSEED=0 $(BIN)/python benchmarks/mutation/mutants.py $(ARGS)
 
 torture: develop ## the tests marked torture: the same properties, on far more random cases
 	SPLITBRAIN_TORTURE=1 $(PYTEST) -m torture $(ARGS)

@@ -2,7 +2,7 @@
 # `accept` holds the exit codes to accept: 0 if the guarantee must hold under that fault,
 # 1 if a violation must be detected, and both if one is merely possible.
 # Also runs examples/all-faults.toml (concurrent faults, with a recovery time limit),
-# the tests that are too long for every commit (every product, and `make torture`),
+# the tests that are too long for every commit (every product, `make torture` and `make mutants`),
 # each product's official image, which must stay valid while a follower restarts,
 # and the bug-finding benchmark, which fails on a false positive.
 name: nightly
@@ -269,6 +269,19 @@ jobs:
         with:
           python-version: "3.11"
       - run: make torture ARGS="-n auto"
+
+  mutants:
+    name: a sample of mutants
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    steps:
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@a26af69be951a213d495a4c3e4e4022e16d87065 # v5.6.0
+        with:
+          python-version: "3.11"
+      - run: make mutants
 
   bugs:
     name: benchmarks/bugs · ${{ matrix.mode }}
