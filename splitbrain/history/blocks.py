@@ -155,6 +155,7 @@ class BlockReader:
         """Decode the file up to its end, or up to its first malformed line."""
         line = self._first_line
         event_count = 0
+        self.other_fields = HarmlessFields()
         with self._open() as file:
             file.seek(self._first_offset)
             while text := file.read(BLOCK_BYTES) + file.readline(self.bytes_max):

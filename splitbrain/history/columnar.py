@@ -378,8 +378,6 @@ class _BlockParser:
         new_skeletons = list(self._skeleton_ids)[len(self._layouts) :]
         new_layouts = list(map(_parse_layout, new_skeletons))
         self._layouts += new_layouts
-        if any(layout and layout.has_other_fields for layout in new_layouts) and not self.other_fields.accept(text):
-            return None
         present_ids = np.flatnonzero(np.bincount(skeleton_ids, minlength=len(self._layouts))).tolist()
         if any(self._layouts[skeleton_id] is None for skeleton_id in present_ids):
             return None
@@ -403,6 +401,9 @@ class _BlockParser:
             self._fill_constants(block, rows, layout)
             if not self._fill_slots(block, rows, layout, numbers, line_starts[rows], first_index):
                 return None
+        unreviewed = self._layouts if self.other_fields.counts_repeats else new_layouts
+        if any(layout and layout.has_other_fields for layout in unreviewed) and not self.other_fields.accept(text):
+            return None
         return block
 
     def _fill_constants(self, block: _BlockColumns, rows: NDArray[np.intp], layout: _LineLayout) -> None:

@@ -8,19 +8,18 @@ It has the role that `--names` gives it, or else the one that its name usually h
 the report lists them. But a field that may say when an operation ran, on which key, or how it ended, could affect the
 verdict. Then the file is rejected, with the advice of `foreign.advice`.
 
-Limitations: a time or a key is recognised by its name, or else by the pattern of its values in the first SAMPLE
-records.
+Limitations: a time or a key is recognised by its name, or else by the pattern of its values in the whole file.
 """
 
 from __future__ import annotations
 
-import io
 import re
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterable, Mapping, Sequence
-from functools import cached_property
-from itertools import islice, pairwise
-from typing import Any, Final, NamedTuple
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import cached_property, lru_cache, partial
+from itertools import pairwise
+from typing import Any, Final, NamedTuple, TypedDict
 
 import msgspec
 
@@ -46,7 +45,6 @@ IGNORE: Final = "ignore"
 ROLES: Final = OURS | {"start", "end", "input", "output", "old", "new", "ok", "found", "unknown", IGNORE}
 COPY_OF: Final = "a copy of "
 """Begins the name under which `flatten` repeats a field that is both the start and the end."""
-SAMPLE: Final = 200
 OUTCOMES: Final = {
     **dict.fromkeys(("ok", "success", "succeeded", "done", "completed"), "ok"),
     **dict.fromkeys(("fail", "failed", "rejected", "aborted", "mismatch"), "fail"),
@@ -58,7 +56,6 @@ ADD_ENDS: Final = "a duration is not read, so rewrite the file with the start an
 _TYPES: Final = {"invoke": "invoke", "ok": "ok", "fail": "fail", "info": "info", "unknown": "info"}
 """The type for each word that `--names` may give to a value of the field `type`."""
 _LISTED_MAX: Final = 6
-_RECORDS: Final = msgspec.json.Decoder(Record)
 
 # Names are compared in lower case and without separators: `ClientId` and `client_id` are both "clientid".
 _USUAL_IN_EVENTS: Final = {
@@ -194,8 +191,9 @@ def flatten(fields: Record, given: Names) -> Record:
     """Replace each object among the fields by its own fields, unless it has a role as a whole."""
     record = {}
     for name, value in fields.items():
-        is_error = value == {} and name.lower() == "err"  # how Go encodes an error without exported fields
-        if isinstance(value, dict) and not is_error and name.lower() not in OURS and name not in given.fields:
+        # Go encodes an error without exported fields as {}.
+        has_fields = isinstance(value, dict) and (value or name.lower() != "err")
+        if has_fields and name.lower() not in OURS and name not in given.fields:
             record.update({f"{name}.{inner}": item for inner, item in value.items()})
         else:
             record[name] = value
@@ -262,7 +260,7 @@ def _find_session(records: Sequence[Record], names: Sequence[str]) -> dict[str, 
     Raises:
         MalformedError: A field may name it, but that is not certain.
     """
-    certain = [name for name in names if _SESSION.fullmatch(" ".join(split_words(name)))]
+    certain = [name for name in names if _names_session(name)]
     possible = [name for name in names if name in certain or _may_name_session(name)]
     possible = [name for name in possible if any(type(record.get(name)) in (int, str) for record in records)]
     certain = [name for name in certain if name in possible]
@@ -274,6 +272,10 @@ def _find_session(records: Sequence[Record], names: Sequence[str]) -> dict[str, 
             f"the field {name} may name the session; add --names session={name}, or --names ignore={name}"
         )
     return {}
+
+
+def _names_session(name: str) -> bool:
+    return _SESSION.fullmatch(" ".join(split_words(name))) is not None
 
 
 def _may_name_session(name: str) -> bool:
@@ -359,86 +361,133 @@ def find_ambiguous_fields(records: Sequence[Record], roles: Mapping[str, str]) -
     unread = sorted(list_ignored(records, roles) - roles.keys())
     if not unread:
         return AmbiguousFields([], [], [])
-    review = _FieldReview(records, roles)
-    doubts = AmbiguousFields([], [], [])
-    for name in unread:
-        is_time = review.may_be_time(name)
-        if is_time or review.may_be_key(name):
-            # A status may grow or recur by chance. Its name says more.
-            if is_named_like_an_outcome(name) and not is_named_like_a_time(name):
-                doubts.answers.append(name)
-            else:
-                (doubts.times if is_time else doubts.keys).append(name)
-        elif review.may_be_outcome(name):
-            doubts.answers.append(name)
-    return doubts
+    return _FieldReview(records, roles, unread, _Evidence()).find_ambiguous()
+
+
+class _Recurrence:
+    """Finds out whether the values of a field recur as keys do: neither the process nor the function fixes them."""
+
+    def __init__(self) -> None:
+        self._count = 0
+        self._values: set[int | str] = set()
+        # For each role that has fixed the value so far, the value of each process or function.
+        self._fixed_by: dict[str, dict[str, int | str]] = {"process": {}, "f": {}}
+
+    def add(self, values: list[int | str], list_role: Callable[[str], list[Any]]) -> bool:
+        """Add the values of more requests, and return the answer so far. `list_role` lists another of their fields."""
+        self._count += len(values)
+        self._values.update(values)
+        for role, first_values in list(self._fixed_by.items()):
+            if list(map(first_values.setdefault, map(repr, list_role(role)), values)) != values:
+                del self._fixed_by[role]
+        return not self._fixed_by and len(self._values) < self._count
+
+
+@dataclass
+class _Evidence:
+    """What the review of one block of a file passes on to the next."""
+
+    has_keys: bool = False
+    has_both_events: bool = False  # invocations and completions
+    recurrences: defaultdict[str, _Recurrence] = field(default_factory=lambda: defaultdict(_Recurrence))
 
 
 class _FieldReview:
-    """Infers the possible roles of an unmapped field from the file's other fields."""
+    """Infers the possible roles of the `unread` fields in a file, or in its next block, and updates `evidence`.
 
-    def __init__(self, records: Sequence[Record], roles: Mapping[str, str]) -> None:
+    Only the records that have a field count for its pattern, so other traffic cannot hide it.
+    """
+
+    def __init__(
+        self, records: Sequence[Record], roles: Mapping[str, str], unread: Iterable[str], evidence: _Evidence
+    ) -> None:
         self._roles = roles
+        self._unread = frozenset(unread)
         self._records = [record for record in records if record.get("process") != NEMESIS]
-        self._values = collect_values(self._records)
-        self._sample = [(record, apply_roles(record, roles)) for record in self._records[:SAMPLE]]
-        events = [event for _, event in self._sample]
-        self._has_invocations = len({event.get("type", "invoke") == "invoke" for event in events}) == 2
-        self._has_times = all(event.get("time") is not None for event in events)
-        self._has_keys = any(map(_has_key, events))
+        self._has_times = None not in self._list_role(self._records, "time")
+        self._evidence = evidence
+        evidence.has_both_events = evidence.has_both_events or self._has_both_events(self._records)
+        evidence.has_keys = evidence.has_keys or any(
+            map(_has_key, *(self._list_role(self._records, role) for role in ("f", "key", "value")))
+        )
+
+    def find_ambiguous(self) -> AmbiguousFields:
+        """Find the fields that look like a time, a key or an outcome."""
+        doubts = AmbiguousFields([], [], [])
+        for name in sorted(self._unread):
+            is_time = self.may_be_time(name)
+            if is_time or self.may_be_key(name):
+                # A status may grow or recur by chance. Its name says more.
+                if is_named_like_an_outcome(name) and not is_named_like_a_time(name):
+                    doubts.answers.append(name)
+                else:
+                    (doubts.times if is_time else doubts.keys).append(name)
+            elif self.may_be_outcome(name):
+                doubts.answers.append(name)
+        return doubts
+
+    @cached_property
+    def _records_with(self) -> defaultdict[str, list[Record]]:
+        """For each unread field, the records in which it is not null."""
+        records = defaultdict(list)
+        for record in self._records:
+            for name in self._unread.intersection(record):
+                if record[name] is not None:
+                    records[name].append(record)
+        return records
 
     def _list_values(self, name: str) -> list[Any]:
-        return self._values.get(name, [])
+        return _list_field(self._records_with[name], name)
+
+    def _list_role(self, records: Sequence[Record], role: str) -> list[Any]:
+        return _list_field(records, find_field(self._roles, role))
+
+    def _select_invocations(self, records: Sequence[Record]) -> list[Record]:
+        name: Any = find_field(self._roles, "type")
+        return [record for record in records if record.get(name, "invoke") == "invoke"]
+
+    def _has_both_events(self, records: Sequence[Record]) -> bool:
+        return 0 < len(self._select_invocations(records)) < len(records)
 
     def may_be_time(self, name: str) -> bool:
         """Whether the field may say when operations ran, while the file does not say so otherwise."""
-        if has_two_times(self._roles) or (self._has_times and self._has_invocations):
+        if has_two_times(self._roles) or (self._has_times and self._evidence.has_both_events):
             return False
         values = self._list_values(name)
-        if any(isinstance(value, str) and _CLOCK_TEXT.search(value) for value in values):
-            return all(isinstance(value, str) and _CLOCK_TEXT.search(value) for value in values)
-        if not values or not all(map(_is_numeric, values)):
-            return False
+        if all(isinstance(value, str) and _CLOCK_TEXT.search(value) for value in values):
+            return bool(values)
         if is_named_like_a_duration(name):
-            return self._has_times  # with one time, it would give the other
-        return is_named_like_a_time(name) or self._runs_like_a_clock(name)
+            return self._has_times and all(map(_is_numeric, values))  # with one time, it would give the other
+        return all(map(_is_numeric, values)) and (is_named_like_a_time(name) or self._runs_like_a_clock(name))
 
     def _runs_like_a_clock(self, name: str) -> bool:
         """Whether the field grows from each event of a process to its next, and does more than count lines."""
-        if any(record.get(name) is None for record, _ in self._sample):
+        records = self._records_with[name]
+        if self._evidence.has_both_events and not self._has_both_events(records):
+            return False
+        times = list(map(float, self._list_values(name)))
+        if all(later - earlier == 1 for earlier, later in pairwise(times)):
             return False
         by_process = defaultdict(list)
-        for record, event in self._sample:
-            by_process[repr(event.get("process"))].append(float(record[name]))
+        for process, time in zip(self._list_role(records, "process"), times, strict=True):
+            by_process[repr(process)].append(time)
         steps = [later - earlier for values in by_process.values() for earlier, later in pairwise(values)]
-        line_steps = {float(later[name]) - float(earlier[name]) for (earlier, _), (later, _) in pairwise(self._sample)}
-        # A number that two events of one operation share repeats at every second event.
-        mostly_grows = 2 * steps.count(0) < len(steps) and min(steps) >= 0
-        return mostly_grows and set(steps) != {1} and line_steps != {1}
+        # A number that two events of one operation share repeats at every second event. A clock is rarely set back.
+        mostly_grows = 2 * steps.count(0) < len(steps) and 100 * sum(step < 0 for step in steps) < len(steps)
+        return mostly_grows and set(steps) != {1}
 
     def may_be_key(self, name: str) -> bool:
         """Whether the field may distinguish objects that would otherwise be treated as one."""
-        if len(set(map(repr, self._list_values(name)))) < 2:
+        has_keys = self._evidence.has_keys
+        if _is_place(name) or (not has_keys and is_named_like_a_key(name)):
+            return len(set(map(repr, self._list_values(name)))) > 1
+        if has_keys or not (_CIRCUMSTANCE_WORDS | _DURATION_WORDS | _OUTCOME_WORDS).isdisjoint(split_words(name)):
             return False
-        if self._has_keys:
-            return _is_place(name)
-        return is_named_like_a_key(name) or self._repeats_like_a_key(name)
-
-    def _repeats_like_a_key(self, name: str) -> bool:
-        """Whether every request has the field, with values that recur, and that neither process nor function fixes."""
-        if not (_CIRCUMSTANCE_WORDS | _DURATION_WORDS | _OUTCOME_WORDS).isdisjoint(split_words(name)):
-            return False
-        requests = self._sample
-        if self._has_invocations:
-            requests = [(record, event) for record, event in requests if event.get("type", "invoke") == "invoke"]
-        values = [record.get(name) for record, _ in requests]
-        if not all(type(value) in (str, int) for value in values) or not 1 < len(set(values)) < len(values):
-            return False
-        for role in ("process", "f"):
-            owners = [repr(event.get(role)) for _, event in requests]
-            if len(set(zip(owners, values, strict=True))) == len(set(owners)):
-                return False
-        return True
+        requests = self._records_with[name]
+        if self._evidence.has_both_events:
+            requests = self._select_invocations(requests)
+        requests = [record for record in requests if type(record[name]) in (str, int)]
+        return self._evidence.recurrences[name].add(_list_field(requests, name), partial(self._list_role, requests))
 
     @cached_property
     def _exceptional_fields(self) -> set[str]:
@@ -465,6 +514,8 @@ class _FieldReview:
 
     def may_be_outcome(self, name: str) -> bool:
         """Whether the field may hold an operation's argument or outcome."""
+        if not has_two_times(self._roles) and not _is_named_like_a_result(name):
+            return False
         if all(value == "" for value in self._list_values(name)):
             return False
         words = split_words(name)
@@ -477,10 +528,9 @@ class _FieldReview:
                 return True
             is_measure = "timeout" in words and not isinstance(self._list_values(name)[0], bool)
             return not _OUTCOME_WORDS.isdisjoint(words) and not is_measure
-        if _simplify(name) not in ("result", "output"):
-            return False
-        completed_reads = [event for record, event in self._sample if record.get(name) is not None and _is_read(event)]
-        return bool(completed_reads) and all(event.get("value") is None for event in completed_reads)
+        events = (apply_roles(record, self._roles) for record in self._records_with[name])
+        lack_values = (event.get("value") is None for event in events if _is_read(event))
+        return next(lack_values, False) and all(lack_values)
 
     def _may_be_status(self, name: str) -> bool:
         """Whether the field has a short name for a status, or a value that says that an operation did not succeed."""
@@ -505,9 +555,20 @@ def _is_read(event: Record) -> bool:
     return event.get("type") == "ok" and str(event.get("f")) in ASKS
 
 
-def _has_key(event: Record) -> bool:
-    value = event.get("value")
-    return event.get("key") is not None or has_micro_ops(value) or shows_keys(str(event.get("f")), "invoke", value)
+def _list_field(records: Sequence[Record], name: Any) -> list[Any]:
+    return [record.get(name) for record in records]
+
+
+def _has_key(f: Any, key: Any, value: Any) -> bool:
+    return key is not None or (type(value) is list and (has_micro_ops(value) or shows_keys(str(f), "invoke", value)))
+
+
+def _is_named_like_a_result(name: str) -> bool:
+    return _simplify(name) in ("result", "output")
+
+
+def _needs_values(name: str) -> bool:
+    return _is_named_like_a_result(name) or _may_name_session(name) or _names_session(name)
 
 
 def _is_place(name: str) -> bool:
@@ -537,53 +598,84 @@ def is_named_like_a_key(name: str) -> bool:
 # ── the fast path, if there is nothing to translate ──────────────────────────────────────────────────────────────────
 
 
+@lru_cache(maxsize=8)
+def _build_decoder(names: frozenset[str]) -> msgspec.json.Decoder[Any]:
+    """Build a decoder of records that skips all other fields."""
+    define_type: Any = TypedDict  # mypy accepts only literal fields
+    return msgspec.json.Decoder(define_type("Fields", dict.fromkeys(names, Any), total=False))
+
+
+@lru_cache(maxsize=8)
+def _build_flat_decoder(names: frozenset[str]) -> msgspec.json.Decoder[Any]:
+    """Build a decoder that fails unless each line has a time, and no object in one of these fields."""
+    renamed = {f"field{number}": name for number, name in enumerate(names)}
+    fields: list[Any] = [(alias, str | float | bool | list | None, None) for alias in renamed]
+    return msgspec.json.Decoder(msgspec.defstruct("Line", [("time", int), *fields], rename=renamed, gc=False))
+
+
 class HarmlessFields:
-    """Collects the fields of a file that are not ours, block by block, as long as they can simply be ignored."""
+    """Reviews the fields of a file that are not ours, block by block, as long as they can simply be ignored.
+
+    It must see each block once. If it declines one, `foreign.records` decides from the whole file.
+    """
 
     def __init__(self) -> None:
-        self._seen: set[str] = set(OURS)
         self._ignored: set[str] = set()
+        self._evidence = _Evidence()
 
     @property
     def notes(self) -> tuple[str, ...]:
         """See `History.notes`."""
         return describe_reading(self._ignored)
 
+    @property
+    def counts_repeats(self) -> bool:
+        """Whether it also needs the blocks that only repeat earlier values, because a field may still be the key."""
+        return bool(self._evidence.recurrences)
+
     def accept(self, lines: bytes) -> bool:
         """Whether these lines are objects without a repeated name, whose other fields are certainly harmless."""
-        names = find_other_names(lines, frozenset(self._seen))
-        if names is None:
-            return False
-        if not names:
+        if self._is_routine(lines):
             return True
+        names = find_other_names(lines, OURS)
+        if not names:
+            return names is not None
+        needed = names | {"process", "type", "f", "time", "session"}
+        if not self._evidence.has_keys or any(map(_is_named_like_a_result, names)):
+            needed |= {"key", "value"}
         try:
-            sample = _RECORDS.decode_lines(b"".join(islice(io.BytesIO(lines), SAMPLE)))
-            objects = sample if names <= self._seen.union(*sample) else _RECORDS.decode_lines(lines)
+            objects = _build_decoder(frozenset(needed)).decode_lines(lines)
         except UNREADABLE:
             return False
-        return self._review(objects)
+        return self._review(objects, names)
 
     def accept_objects(self, objects: Sequence[Record]) -> bool:
         """Like `accept`, for lines that are decoded already."""
-        names = self._seen.union(*objects)
-        if names == self._seen:
-            return True
-        sample = objects[:SAMPLE]
-        return self._review(sample if names == self._seen.union(*sample) else objects)
+        names = set().union(*objects) - OURS
+        return not names or self._review(objects, names)
 
-    def _review(self, objects: Sequence[Record]) -> bool:
-        records = [flatten(fields, NO_NAMES) for fields in objects]
+    def _is_routine(self, lines: bytes) -> bool:
+        """Whether the lines need no review. With keys and times, only a session or a result is told by its values."""
+        names = frozenset(name for name in self._ignored if "." not in name and not _needs_values(name))
+        if not (names and self._evidence.has_keys and self._evidence.has_both_events):
+            return False
+        try:
+            _build_flat_decoder(names).decode_lines(lines)
+        except (*UNREADABLE, ValueError):  # msgspec does not allow every name
+            return False
+        return find_other_names(lines, OURS | names) == set()
+
+    def _review(self, records: Sequence[Record], names: set[str]) -> bool:
+        if any(dict in map(type, _list_field(records, name)) for name in names):
+            records = [flatten(fields, NO_NAMES) for fields in records]
         try:
             roles = choose_roles(records, NO_NAMES)
         except MalformedError:
             return False
-        if any(find_ambiguous_fields(records, roles)):
-            return False
         ignored = list_ignored(records, roles)
+        self._ignored |= ignored
         needs_translation = any(name != role or role not in OURS for name, role in roles.items())
         # A key that has one value so far may have another in a later block.
         if needs_translation or any(map(is_named_like_a_key, ignored)):
             return False
-        self._seen.update(*objects)
-        self._ignored |= ignored
-        return True
+        return not any(_FieldReview(records, roles, ignored, self._evidence).find_ambiguous())
