@@ -26,10 +26,10 @@ from splitbrain.base.deadline import check_deadline
 from splitbrain.base.errors import HistoryError
 from splitbrain.history.fields import HarmlessFields
 from splitbrain.history.files import LINE_BYTES_MAX, open_history
+from splitbrain.history.foreign import needs_adapting
 from splitbrain.history.header import Header
 from splitbrain.history.infer_model import guess_model
 from splitbrain.history.json_lines import read_header
-from splitbrain.history.key_value import needs_translation
 from splitbrain.history.normalize import TimeCheck, is_in_order
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.history.reader import (
@@ -146,7 +146,7 @@ class BlockReader:
             previous = joined[-1:]
             for event in events:
                 if event.process != NEMESIS:
-                    examples[event.f, event.type, type(event.value), event.key is None] = event
+                    examples[event.f, event.type, type(event.value), event.key is None, event.final] = event
         if times.disagrees:
             raise NeedsWholeFileError("its times and its indexes give different orders")
         return list(examples.values())
@@ -216,14 +216,12 @@ def _require_order(events: Sequence[WrittenEvent]) -> None:
         raise NeedsWholeFileError("its indexes or times contradict the order of its lines, or are ambiguous")
 
 
-def _require_plain_events(header: Header, examples: Sequence[WrittenEvent]) -> None:
+def _require_plain_events(header: Header, examples: list[WrittenEvent]) -> None:
     """Raise `NeedsWholeFileError` if what an event means may depend on the rest of the file."""
     if header.order == "time":
         raise NeedsWholeFileError("its header leaves simultaneous events unordered")
     if examples and all(event.process == ABSENT for event in examples):
         raise NeedsWholeFileError("its events name no process; --convert-to gives them one")
-    if not header.splitbrain and needs_translation(examples, header.model):
-        raise NeedsWholeFileError("its operations must be translated; --convert-to does that")
     types = set()
     for event in examples:
         types.add(event.type)
@@ -232,8 +230,8 @@ def _require_plain_events(header: Header, examples: Sequence[WrittenEvent]) -> N
             raise NeedsWholeFileError("its values may be [key, value]; --convert-to separates the keys")
         if is_invocation and event.f == "write" and event.value is msgspec.UNSET:
             raise NeedsWholeFileError("a write is invoked without its value")
-        is_misnamed_transaction = event.f in ("", "write") and has_micro_ops(event.value)
-        if is_misnamed_transaction or (event.f in ("init", "broadcast") and not header.splitbrain):
-            raise NeedsWholeFileError("its operations must be translated; --convert-to does that")
+    has_unnamed_transactions = any(not event.f and has_micro_ops(event.value) for event in examples)
+    if has_unnamed_transactions or (not header.splitbrain and needs_adapting(examples, header)):
+        raise NeedsWholeFileError("its operations must be translated; --convert-to does that")
     if types and "invoke" not in types:
         raise NeedsWholeFileError("it has no invocations")

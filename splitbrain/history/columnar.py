@@ -35,11 +35,11 @@ from numpy.typing import NDArray
 from splitbrain.base.memory import gc_paused
 from splitbrain.history.events import Events
 from splitbrain.history.fields import HarmlessFields
+from splitbrain.history.foreign import needs_adapting
 from splitbrain.history.header import Header
 from splitbrain.history.history import History
-from splitbrain.history.infer_model import EVENTUAL_MODELS, guess_model
+from splitbrain.history.infer_model import guess_model
 from splitbrain.history.json_lines import JsonLines
-from splitbrain.history.key_value import needs_translation
 from splitbrain.history.normalize import TimeCheck, is_in_order
 from splitbrain.history.op import NEMESIS, Op, OpType
 from splitbrain.history.operations import INFO, NEVER, Interner, Operations
@@ -70,10 +70,8 @@ _TAG_COUNT: Final = SILENT + 1
 _EXAMPLES: Final[dict[int, Any]] = {ABSENT: None, NUMBER: 1, PAIR: [1, 2], SILENT: msgspec.UNSET}
 """One value for each tag. All values of a tag are equally well-formed, so checking this one is enough."""
 _SIMPLE_KEY_TYPES: Final = {int, str, type(None)}
-_AMBIGUOUS_FUNCTIONS: Final = ("put", "add", "increment", "broadcast", "echo", "send", "poll")
-"""With these functions, guessing the model may need an adapter, or a field that has no column."""
-_ADAPTED_MODELS: Final = ("kafka", *EVENTUAL_MODELS)
-"""The models whose histories go through `foreign.adapt` if another tool wrote them."""
+_AMBIGUOUS_FUNCTIONS: Final = ("put", "get", "add", "increment")
+"""With these functions, guessing the model needs `key` or `final?`, which the examples lack."""
 
 
 # ── columns ──────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -625,9 +623,7 @@ def _build_history(
     model = header.model or guess_model(examples, () if header.splitbrain else preferred).model
     if not header.model and any(event.f in _AMBIGUOUS_FUNCTIONS for event in examples):
         return None
-    if not header.splitbrain and needs_translation(examples, header.model):
-        return None
-    if not header.splitbrain and model in _ADAPTED_MODELS:
+    if not header.splitbrain and needs_adapting(examples, header, preferred):
         return None
     header = msgspec.structs.replace(header, model=model)
     try:

@@ -37,12 +37,6 @@ def has_other_names(functions: Set[str], model: str) -> bool:
     return stores and not any(functions <= known.keys() for known in MODELS.values())
 
 
-def needs_translation(examples: Sequence[WrittenEvent], model: str) -> bool:
-    """Whether this module may change a history with such events of clients."""
-    has_other_changes = any(event.f == "cas" and isinstance(event.value, dict) for event in examples)
-    return has_other_changes or has_other_names({event.f for event in examples}, model)
-
-
 def rename_functions(events: Sequence[WrittenEvent]) -> list[WrittenEvent]:
     """Give the clients' events the functions of the model `kv`."""
     return [replace(event, f=USUAL_FUNCTIONS[event.f.lower()]) if event.is_client() else event for event in events]

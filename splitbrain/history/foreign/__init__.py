@@ -24,7 +24,7 @@ Code outside this package uses only the names below, and imports them when it me
 from typing import TYPE_CHECKING
 
 from splitbrain.base.lazy_imports import build_lazy_getattr
-from splitbrain.history.foreign.adapters import adapt, adapt_faults
+from splitbrain.history.foreign.adapters import WHOLE_FILE_MODELS, adapt, adapt_faults, needs_adapting
 from splitbrain.history.foreign.client_notes import remove_notes
 
 if TYPE_CHECKING:
@@ -61,6 +61,7 @@ else:
 __all__ = [
     "LOG",
     "RESULTS",
+    "WHOLE_FILE_MODELS",
     "Directory",
     "EdnError",
     "IrregularEdnError",
@@ -71,6 +72,7 @@ __all__ = [
     "is_log",
     "is_table",
     "list_first_values",
+    "needs_adapting",
     "read_directory",
     "read_edn",
     "read_page",

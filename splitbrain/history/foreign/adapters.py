@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -15,10 +16,14 @@ from splitbrain.history.foreign import (
     jepsen_versions,
     maelstrom,
 )
+from splitbrain.history.foreign.client_notes import remove_notes
 from splitbrain.history.header import Header
 from splitbrain.history.infer_model import EVENTUAL_MODELS, guess_model
 from splitbrain.history.op import NEMESIS
 from splitbrain.history.validate import WrittenEvent
+
+WHOLE_FILE_MODELS: Final = ("kafka", *EVENTUAL_MODELS)
+"""The models whose adapters depend on the order of events, or on fields that examples lack."""
 
 
 def adapt(events: list[WrittenEvent], header: Header, preferred: Sequence[str]) -> tuple[list[WrittenEvent], Header]:
@@ -66,6 +71,22 @@ def adapt(events: list[WrittenEvent], header: Header, preferred: Sequence[str]) 
     if model == "eventual-set":
         events = final_reads.unmark_repeated(events)
     return events, replace(header, model=model)
+
+
+def needs_adapting(examples: list[WrittenEvent], header: Header, preferred: Sequence[str] = ()) -> bool:
+    """Whether an adapter may change the clients' events of a foreign history. It tries them all on the examples.
+
+    The readers of long files apply no adapters, so they must decline such a history.
+
+    Args:
+        examples: At least one event for each combination of function, type and shape of value.
+    """
+    events, _ = remove_notes(examples, header.model, ())
+    try:
+        events, header = adapt(events, header, preferred)
+    except normalize.ArrangementError:
+        return True
+    return events != examples or header.model in WHOLE_FILE_MODELS
 
 
 def adapt_faults(events: list[WrittenEvent], header: Header) -> tuple[list[WrittenEvent], Header]:
