@@ -97,7 +97,7 @@ def _choose_start(history: History, directory: Directory) -> History:
     header = history.header
     if not header.is_initial_unspecified() or directory.initial is None:
         return history
-    if list_first_values(history.events) == [directory.initial]:
+    if list_first_values(history) == [directory.initial]:
         header = msgspec.structs.replace(header, initial=directory.initial)
         note = f"Registers were taken to start at {quote_value(directory.initial)}, as {LOG} says."
     elif _has_accepted_first_values(history, directory):
@@ -115,7 +115,7 @@ def _has_accepted_first_values(history: History, directory: Directory) -> bool:
 
 
 def _list_unexplained(history: History) -> list[Any]:
-    return [value for value in list_first_values(history.events) if value not in (None, "")]
+    return [value for value in list_first_values(history) if value not in (None, "")]
 
 
 def explain_empty_start(history: History, violation: Result, path: Path, check: Callable[[History], Result]) -> Result:

@@ -206,7 +206,7 @@ def override_header(path: Path, header: Header, changes: Mapping[str, Any]) -> H
 
 def _parse(path: Path, raw: bytes, names: Names, ignored_fields: Sequence[str]) -> _ParsedFile:
     """Detect the format and parse. `ignored_fields` names fields to leave out of EDN that has no header."""
-    start = raw[:_START_BYTES].lstrip()
+    start = raw.lstrip()[:_START_BYTES]
     if not start:
         raise HistoryError(f"{path}: the file is empty; expected a history.")
     if start.startswith(_BINARY_TEST):

@@ -1,25 +1,28 @@
 """Finds signs that the keys of a foreign history did not start empty. Histories of other tools do not say.
 
->>> list_first_values([Op(process=0, f="read"), Op(process=0, type="ok", f="read", value=0)])
+>>> from splitbrain.history import Header
+>>> read = [Op(index=0, process=0, f="read"), Op(index=1, process=0, type="ok", f="read", value=0)]
+>>> list_first_values(History(Header(), read))
 [0]
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable
-from itertools import islice
+from collections.abc import Iterator
 from typing import Any, Final
 
+import numpy as np
+
+from splitbrain.history.history import History
 from splitbrain.history.op import Op, encode_canonical
+from splitbrain.history.operations import NEVER, OK
 from splitbrain.history.validate import is_pair
 
 _READS: Final = ("read", "get")
-EVENTS_MAX: Final = 100_000
-"""An initial value shows early, so the rest of a long history is left out."""
 
 
-def list_first_values(events: Iterable[Op]) -> list[Any]:
+def list_first_values(history: History) -> list[Any]:
     """List the values that were seen before any process wrote them, null included.
 
     Only operations that began before the first acknowledged change of their key count. If every observed value has a
@@ -31,9 +34,7 @@ def list_first_values(events: Iterable[Op]) -> list[Any]:
     early: dict[int | str, Op] = {}  # by process, a pending operation that began before its key changed
     unwritten: dict[bytes, Any] = {}
     has_seen_zero = False
-    for event in islice(events, EVENTS_MAX):
-        if not event.is_client():
-            continue
+    for event in _select_early_events(history):
         if event.type == "invoke":
             key = encode_canonical(event.key)
             if event.f in ("write", "put", "cas"):
@@ -56,6 +57,21 @@ def list_first_values(events: Iterable[Op]) -> list[Any]:
     if not unwritten and has_seen_zero:
         return [0]
     return list(unwritten.values())
+
+
+def _select_early_events(history: History) -> Iterator[Op]:
+    """Select the events that can show or explain a first value. This saves decoding the rest of a long history."""
+    rows = history.operations
+    is_ok = rows.status == OK
+    is_change = is_ok & np.array([f not in _READS for f in rows.fs])[rows.f]
+    first_change = np.full(len(rows.keys), NEVER)
+    np.minimum.at(first_change, rows.key[is_change], rows.completion[is_change])
+    is_early = is_ok & (rows.invoke < first_change[rows.key])
+    last_early = np.full(len(rows.keys), -1)
+    np.maximum.at(last_early, rows.key[is_early], rows.completion[is_early])
+    is_needed = rows.invoke < last_early[rows.key]
+    indexes = np.union1d(rows.invoke[is_needed], rows.completion[is_needed])
+    return (history.events[index] for index in indexes.tolist() if index >= 0)
 
 
 def _list_seen(invocation: Op, completion: Op) -> list[Any]:

@@ -68,7 +68,7 @@ class ParsedText:
 
 def is_table(text: str) -> bool:
     """Whether a text begins like `history.txt`."""
-    return _EVENT.match(text[:4096].lstrip()) is not None
+    return _EVENT.match(text.lstrip()[:4096]) is not None
 
 
 def is_log(text: str) -> bool:
