@@ -16,6 +16,7 @@ No step guesses: an ambiguous file is rejected.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Sequence
 from itertools import count
 from typing import Any, Final
@@ -245,6 +246,15 @@ def reject_ambiguous_pairs(completions: Iterable[WrittenEvent]) -> None:
         )
 
 
+def may_be_counts(operations: Sequence[tuple[Any, Any, Any]]) -> bool:
+    """Whether the values of increments may be the counts that they returned. Each operation is (f, key, value)."""
+    attempts = Counter(repr(key) for f, key, _ in operations if f == "increment")
+    numbered = [(f, repr(key), value) for f, key, value in operations if type(value) is int]
+    are_reachable = all(value <= attempts[key] for _, key, value in numbered)
+    values = [(key, value) for f, key, value in numbered if f == "increment"]
+    return are_reachable and len(set(values)) == len(values) and any(value > 1 for _, value in values)
+
+
 # ── invocations and processes ────────────────────────────────────────────────────────────────────────────────────────
 
 
@@ -300,16 +310,25 @@ def add_invocations(events: list[WrittenEvent]) -> tuple[list[WrittenEvent], boo
 
     Returns:
         The events, and whether their order is entirely unknown because none names a process.
+
+    Raises:
+        MalformedError: The value of an increment is ambiguous.
     """
     clients = [event for event in events if event.process != NEMESIS]
     if not clients or any(event.type == "invoke" for event in clients):
         return events, False
+    has_increments = any(event.f == "increment" for event in clients)
+    if has_increments and may_be_counts([(event.f, event.key, event.value) for event in clients]):
+        raise MalformedError(
+            "the value of an increment may be its amount, or the new count. For a count, record the invocations too."
+            " For an amount, add --names add=increment"
+        )
     if all(event.process == ABSENT for event in clients):
         # Each operation gets its own process, and all of them overlap.
         completions = [msgspec.structs.replace(event, process=number) for number, event in enumerate(clients)]
         invocations = [_make_invocation(completion) for completion in completions]
         faults = [event for event in events if event.process == NEMESIS]
-        return invocations + completions + faults, True
+        return [*invocations, *map(_without_amount, completions), *faults], True
 
     # inserted[row] lists the invocations that go before that row. For completions of the processes 0, 1, 0 the result
     # is: invoke 0, invoke 1, ok 0, invoke 0, ok 1, ok 0.
@@ -328,7 +347,7 @@ def add_invocations(events: list[WrittenEvent]) -> tuple[list[WrittenEvent], boo
     merged: list[WrittenEvent] = []
     for row, event in enumerate(events):
         merged += inserted.get(row, ())
-        merged.append(event)
+        merged.append(_without_amount(event))
     return merged, False
 
 
@@ -336,6 +355,11 @@ def _make_invocation(completion: WrittenEvent) -> WrittenEvent:
     """Reconstruct the invocation of a completion."""
     value = None if completion.f in ASKS else _without_results(completion.value)
     return msgspec.structs.replace(completion, type="invoke", value=value, node=None, error=None, version=None)
+
+
+def _without_amount(completion: WrittenEvent) -> WrittenEvent:
+    """Remove the value of an increment. It has become the argument, so it is not also the result."""
+    return msgspec.structs.replace(completion, value=None) if completion.f == "increment" else completion
 
 
 def _without_results(value: Any) -> Any:

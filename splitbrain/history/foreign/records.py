@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import math
 import re
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from fractions import Fraction
@@ -26,7 +26,8 @@ from splitbrain.history import fields
 from splitbrain.history.fields import NOT_FOUND, OUTCOMES, Names, Record, join_words
 from splitbrain.history.foreign.advice import NAME_OUTCOMES, Advice, advise
 from splitbrain.history.foreign.results import ResultReader, find_function, separate_fields
-from splitbrain.history.normalize import name_connection, reject_ambiguous_pairs
+from splitbrain.history.functions import READING_MICRO_OPS, list_micro_ops
+from splitbrain.history.normalize import may_be_counts, name_connection, reject_ambiguous_pairs
 from splitbrain.history.op import NEMESIS
 from splitbrain.history.outcomes import NO_RESPONSE, TAKES, means_empty
 from splitbrain.history.validate import ASKS, MalformedError, WrittenEvent, parse_event, quote_value
@@ -42,6 +43,7 @@ _OTHER_UNIT_RATIO: Final = 500
 _SAME_UNIT: Final = "rewrite the file with the unit at the end of each name, as in start_ms and end_ns"
 _WHOLE_NUMBER: Final = re.compile(r"[0-9]{1,19}")
 _FRACTION_OF_SECOND: Final = re.compile(r"(?<=:\d\d)[.,](\d+)")
+_WITH_RESULTS: Final = ASKS | {"contains", "generate", "read-at"}
 _CIRCUMSTANCES: Final = ("process", "f", "key", "node", "session", "final?")
 """The fields that both events of an operation have."""
 
@@ -279,11 +281,7 @@ def _reject_ambiguous_increments(records: Sequence[Record], roles: Mapping[str, 
     increments = [record for record in records if record.get("f") == "increment"]
     if any("input" in record or "output" in record for record in increments):
         return
-    attempts = Counter(repr(record.get("key")) for record in increments)
-    numbered = [record for record in records if type(record.get("value")) is int]
-    are_counts = all(record["value"] <= attempts[repr(record.get("key"))] for record in numbered)
-    values = [(repr(record.get("key")), record["value"]) for record in numbered if record.get("f") == "increment"]
-    if are_counts and len(set(values)) == len(values) and any(value > 1 for _, value in values):
+    if increments and may_be_counts([(record.get("f"), record.get("key"), record.get("value")) for record in records]):
         name = fields.quote_name(fields.find_field(roles, "value") or "value")
         raise MalformedError(
             f"the {name} of an increment may be its amount, or the new count after adding 1. For a count, add --names"
@@ -372,7 +370,11 @@ def _find_result(record: Record, f: str) -> Record:
     has_no_result = f in ("put", "append", "enqueue", "push", "cas")
     if "output" in record and not has_no_result and (record["output"] is not None or "value" not in record):
         return {"value": record["output"]}
-    if f in ASKS:
+    if f == "increment":  # without an input, the value is the amount
+        return {"value": record.get("value") if "input" in record else None}
+    # An argument may stand in for the result only if nobody checks that result.
+    has_reads = f == "txn" and any(step[0] in READING_MICRO_OPS for step in list_micro_ops(record.get("input")))
+    if f in _WITH_RESULTS or has_reads:
         return {"value": record["value"]} if "value" in record else {}
     return _find_argument(record, f)
 
