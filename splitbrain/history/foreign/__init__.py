@@ -13,6 +13,7 @@
     results             the results of the writes in such records
     porcupine           the operations in its HTML visualization
     maelstrom           broadcast and echo
+    value_shapes        balances as lists, and micro-operations as objects
     client_notes        events of clients that are not operations
     final_reads         finds the final reads where none is marked
     initial_value       finds the value at which registers seem to start

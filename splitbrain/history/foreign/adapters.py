@@ -15,6 +15,7 @@ from splitbrain.history.foreign import (
     jepsen_nemesis,
     jepsen_versions,
     maelstrom,
+    value_shapes,
 )
 from splitbrain.history.foreign.client_notes import remove_notes
 from splitbrain.history.header import Header
@@ -62,6 +63,7 @@ def adapt(events: list[WrittenEvent], header: Header, preferred: Sequence[str]) 
     if "cas" in map(key_value.USUAL_FUNCTIONS.get, map(str.lower, functions)):
         events = key_value.reshape_changes(events)
     events = normalize.split_keys(events)
+    events = value_shapes.translate(events, functions, model)
     if model in EVENTUAL_MODELS or (not model and "add" in functions):
         events = final_reads.mark_after_silence(events)
     model = model or guess_model(events, preferred).model

@@ -26,6 +26,7 @@ from splitbrain.history import fields
 from splitbrain.history.fields import NOT_FOUND, OUTCOMES, Names, Record, join_words
 from splitbrain.history.foreign.advice import NAME_OUTCOMES, Advice, advise
 from splitbrain.history.foreign.results import ResultReader, find_function, separate_fields
+from splitbrain.history.foreign.value_shapes import reshape_micro_ops
 from splitbrain.history.functions import READING_MICRO_OPS, list_micro_ops
 from splitbrain.history.normalize import may_be_counts, name_connection, reject_ambiguous_pairs
 from splitbrain.history.op import NEMESIS
@@ -373,8 +374,8 @@ def _find_result(record: Record, f: str) -> Record:
     if f == "increment":  # without an input, the value is the amount
         return {"value": record.get("value") if "input" in record else None}
     # An argument may stand in for the result only if nobody checks that result.
-    has_reads = f == "txn" and any(step[0] in READING_MICRO_OPS for step in list_micro_ops(record.get("input")))
-    if f in _WITH_RESULTS or has_reads:
+    steps = list_micro_ops(reshape_micro_ops(record.get("input")))
+    if f in _WITH_RESULTS or any(step[0] in READING_MICRO_OPS for step in steps):
         return {"value": record["value"]} if "value" in record else {}
     return _find_argument(record, f)
 
