@@ -2,7 +2,8 @@
 
 In EDN, keys are written as `[key value]`, as in Jepsen's independent tests. EDN has no header. If the operations alone
 would be checked differently, the first line is a comment with the header, which other tools skip. Reading an export
-back gives the same operations and the same verdict.
+back gives the same operations and the same verdict, with any options. So the copy of another tool's history remains
+foreign where possible: `--fail-cas` and `--model` apply differently to our own.
 
 Limitations: strings are written as EDN strings, except for `:type`, `:f`, `:nemesis` and the functions of
 micro-operations.
@@ -17,10 +18,13 @@ from collections.abc import Iterator
 from typing import Any, BinaryIO, Final
 
 import msgspec
+import numpy as np
 
+from splitbrain.history.foreign import WHOLE_FILE_MODELS
 from splitbrain.history.header import EDN_HEADER, Header
 from splitbrain.history.history import History
 from splitbrain.history.infer_model import guess_model
+from splitbrain.history.normalize import TimeCheck
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.history.validate import shows_keys
 
@@ -35,20 +39,27 @@ _MICRO_OP_FUNCTIONS: Final = frozenset({"r", "rr", "rp", "w", "append", "read", 
 
 def write_jsonl(history: History, stream: BinaryIO) -> None:
     """Write the header and the events, one JSON object per line."""
-    stream.write(_encode_header(_complete_header(history)))
-    for op in _events_to_write(history, has_header=True):
+    header = _complete_header(history)
+    if header != Header():
+        stream.write(msgspec.json.encode(header) + b"\n")
+    for op in _events_to_write(history, header):
         stream.write(msgspec.json.encode(op) + b"\n")
 
 
 def write_edn(history: History, stream: BinaryIO) -> None:
     """Write one EDN map per line, as in a `history.edn`."""
     pair_prefix = _choose_pair_prefix(history)
-    has_header = _needs_header(history)
-    if has_header:
-        stream.write(EDN_HEADER + _encode_header(_complete_header(history)))
+    header = _complete_header(history)
+    if _needs_header(history, header):
+        stream.write(EDN_HEADER + msgspec.json.encode(header) + b"\n")
+    keys: dict[int | str, Any] = {}  # by process, the key of its latest invocation
     text = io.TextIOWrapper(stream, encoding="utf-8", newline="\n", write_through=True)
     try:
-        for op in _events_to_write(history, has_header=has_header):
+        for op in _events_to_write(history, header):
+            if op.type == "invoke":
+                keys[op.process] = op.key
+            else:  # a completion need not repeat the key, but a pair must
+                op = msgspec.structs.replace(op, key=keys.get(op.process, op.key))
             entries = [f":{name} {value}" for name, value in _format_fields(op, pair_prefix)]
             text.write("{" + ", ".join(entries) + "}\n")
     finally:
@@ -56,17 +67,24 @@ def write_edn(history: History, stream: BinaryIO) -> None:
 
 
 def _complete_header(history: History) -> Header:
-    """Add what only the source file showed: the copy of a truncated file ends in a whole line."""
-    return msgspec.structs.replace(history.header, truncated=history.truncated)
+    """Return the header of the copy. It says if the source was truncated, since the copy ends in a whole line."""
+    header = msgspec.structs.replace(history.header, truncated=history.truncated)
+    # A foreign file is rejected if its times contradict the indexes that we add. With some models, it is read slowly.
+    if not header.splitbrain and (header.model in WHOLE_FILE_MODELS or _has_unordered_times(history)):
+        return msgspec.structs.replace(header, splitbrain=1)
+    return header
 
 
-def _encode_header(header: Header) -> bytes:
-    return msgspec.json.encode(msgspec.structs.replace(header, splitbrain=1)) + b"\n"
+def _has_unordered_times(history: History) -> bool:
+    times = np.array([op.time for op in history.events if op.time is not None and op.is_client()], np.int64)
+    return TimeCheck(Header()).add(times).disagrees
 
 
-def _needs_header(history: History) -> bool:
+def _needs_header(history: History, header: Header) -> bool:
     """Whether the header says something that a reader would not take from the operations."""
-    header = _complete_header(history)
+    failed = (op.f for op in history.events if op.type == "fail")
+    if header.splitbrain and ("cas" in failed or _has_unordered_times(history)):
+        return True
     meaning = msgspec.structs.replace(
         header, splitbrain=0, model="", workload="", plan="", source="", expected=None, fault_kinds={}
     )
@@ -75,15 +93,16 @@ def _needs_header(history: History) -> bool:
     return header.model not in ("", guess_model(history.events).model)
 
 
-def _events_to_write(history: History, *, has_header: bool) -> Iterator[Op]:
+def _events_to_write(history: History, header: Header) -> Iterator[Op]:
     """Yield the events, leaving out the value of a write if it is unknown."""
     unknown = frozenset(history.unknown)
     # With our header, a failed compare-and-set counts as a mismatch only if its error says so.
-    must_name_mismatch = has_header and history.header.is_mismatch(None)
+    must_name_mismatch = header.splitbrain and not history.header.splitbrain
+    source = msgspec.structs.replace(history.header, fail_cas="mismatch")
     for op in history.events:
         if op.index in unknown:
             yield msgspec.structs.replace(op, value=msgspec.UNSET)
-        elif must_name_mismatch and op.f == "cas" and op.type == "fail" and not op.error:
+        elif must_name_mismatch and op.f == "cas" and op.type == "fail" and source.is_mismatch(op.error):
             yield msgspec.structs.replace(op, error="mismatch")
         else:
             yield op
