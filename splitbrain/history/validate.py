@@ -518,6 +518,11 @@ NO_EVENT: Final = (
     " (see docs/reference/other-formats.md)"
 )
 _NO_PROCESS: Final = "the event does not name its process. If another field does, add --names process=FIELD"
+_NO_FUNCTION: Final = (
+    "the event does not say what was done (field f). If another field does, add --names f=FIELD. If one has the steps"
+    " of a transaction, add --names value=FIELD"
+)
+_NAME_VALUE: Final = "If another field has it, add --names value=FIELD"
 _EVENT_TYPES: Final[tuple[OpType, ...]] = ("invoke", "ok", "fail", "info")
 _ALL_MICRO_OPS: Final = (*_ITEM_MICRO_OPS, *SCANS)
 
@@ -636,7 +641,7 @@ class EventCheck:
     def describe_problem(self, event_type: OpType, f: str, value: Any) -> str:
         """Describe what is wrong with an event's function or value (UNSET if it has none); "" if nothing is."""
         if not f:
-            return "the event does not say what was done (field f). If another field does, add --names f=FIELD"
+            return _NO_FUNCTION
         if not self.functions:
             return ""
         function_rule = self.functions.get(f)
@@ -650,7 +655,7 @@ class EventCheck:
         if event_type == "ok":
             subject += " that succeeded"
         if value is msgspec.UNSET:
-            return f"{subject} needs {rule.text} as its value, and this one has none"
+            return f"{subject} needs {rule.text} as its value, and this one has none. {_NAME_VALUE}"
         return f"the value of {subject} must be {rule.text}, not {quote_value(value)}"
 
     def describe_other_scans(self, f: str, requested: Any, returned: Any) -> str:
