@@ -43,6 +43,7 @@ from splitbrain.history.faults import FaultWindow
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.history.parts import PART_MEMORY_PER_BYTE, Parts, estimate_mebibytes
 from splitbrain.history.reader import find_history_file, find_run_directory, translate_faults
+from splitbrain.history.reasons import Reason
 from splitbrain.verdicts.result import Counts, Result
 from splitbrain.verdicts.verdict import Verdict
 
@@ -147,6 +148,8 @@ def _divide(reader: BlockReader, parts: Parts, budget: Budget) -> _Tally:
         fault_bytes += len(msgspec.json.encode(parts.fault_events[fault_count:]))
         if fault_bytes > reader.bytes_max:  # they stay in memory, since every part has them all
             raise NeedsWholeFileError("its fault events alone do not fit into --memory")
+        if any(op.error and op.reason is Reason.CORRUPT for op in events):
+            raise NeedsWholeFileError("an operation failed on a corrupt value, which no checker of keys reports")
         counts.update([(op.f, op.type) for op in events if op.process != NEMESIS])
         if events:
             last_ns = events[-1].time or 0
