@@ -18,7 +18,7 @@ The rest depends on the level. Above read uncommitted, a transaction also sees i
 The certificate has one of these fields:
 
     order      a serial order
-    schedule   snapshot isolation: [invocation, 0] for each start and [invocation, 1] for each commit
+    schedule   up to snapshot isolation: [invocation, 0] for each start and [invocation, 1] for each commit
     commits    an order of commits; at the weak levels, where values repeat, `writers` names the source of each read
     versions   parallel snapshot isolation: the writers of each key, in order
 
@@ -51,7 +51,7 @@ def list_order_problems(facts: TxnHistory, certificate: Mapping[str, Any]) -> It
         # In a serial order, each transaction commits right after its start. That satisfies every level.
         schedule = product(certificate["order"], (START, COMMIT))
         yield from _check_schedule(facts, schedule, level.order)
-    elif "schedule" in certificate and level.strength == Strength.SNAPSHOT:
+    elif "schedule" in certificate and level.strength <= Strength.SNAPSHOT:
         yield from _check_schedule(facts, certificate["schedule"], level.order)
     elif "commits" in certificate and level.strength <= Strength.PARALLEL:
         txns = [facts.txns[index] for index in certificate["commits"]]

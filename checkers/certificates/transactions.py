@@ -49,7 +49,7 @@ from splitbrain.checkers.certificates.transaction_edges import EdgeRules
 from splitbrain.checkers.certificates.transaction_facts import FACTS_EVENTS_PER_S, Txn, TxnHistory, read_related
 from splitbrain.checkers.certificates.transaction_levels import LEVELS, Strength
 from splitbrain.checkers.certificates.transaction_orders import list_order_problems
-from splitbrain.checkers.certificates.transaction_replay import is_serial_order
+from splitbrain.checkers.certificates.transaction_replay import is_schedule, is_serial_order
 from splitbrain.history import History
 from splitbrain.verdicts.verdict import Anomaly, Verdict
 
@@ -77,9 +77,13 @@ def _is_confirmed_in_one_pass(history: History, verdict: Verdict) -> bool:
     """Try to confirm a verdict with only a few transactions in memory. False refutes nothing."""
     certificate = verdict.certificate
     if verdict.answer == "valid":
-        if "order" not in certificate or _check_claims(verdict):
+        if _check_claims(verdict):
             return False
-        return is_serial_order(history, certificate["order"], LEVELS[certificate["level"]])
+        level = LEVELS[certificate["level"]]
+        if "order" in certificate:
+            return is_serial_order(history, certificate["order"], level)
+        is_snapshot = "schedule" in certificate and level.strength <= Strength.SNAPSHOT
+        return is_snapshot and is_schedule(history, certificate["schedule"], level)
     if any(anomaly.rule not in ("txn-read", "txn-cycle") for anomaly in verdict.anomalies):
         return False
     facts = read_related(history, {index for anomaly in verdict.anomalies for index in anomaly.certificate["ops"]})
