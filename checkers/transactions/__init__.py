@@ -5,7 +5,7 @@ Start at `checker`. The other modules are, by stage:
     parse micro-operations        table, column_reader, scans, phantoms
     check each read on its own    facts
     order, unique values          uncommitted, committed, weak, strong; they use dependencies, dependency_graph,
-                                  graph_arrays, cycles and solver
+                                  graph_arrays, snapshots, cycles and solver
     order, repeated values        registers; it uses possible_writers, precedence, inference, ordering, visibility,
                                   conditions and clingo_search
     explain a violation           wording, witness, witness_wording, kinds

@@ -60,10 +60,9 @@ from splitbrain.verdicts.hierarchy import (
     COMMITTED,
     LEVELS,
     NO_ORDER,
-    PARALLEL,
     REAL_TIME,
-    SERIAL,
     SESSION,
+    SNAPSHOT,
     STRICT,
     STRONG_SESSION,
     UNCOMMITTED,
@@ -85,9 +84,9 @@ VALUE_RULES: Final = frozenset({"internal", "garbage-read", "stray-row", "G1a", 
 WITNESS_TIME_FRACTION: Final = 0.3
 """The fraction of the remaining time that is spent on shrinking a witness."""
 WEAKER_MAX: Final = 20_000
-"""After a violation, weaker levels are checked too if the history has at most this many transactions."""
+"""After a violation in a longer history with a known version order, `weak` checks only this many, those on cycles."""
 WEAKER_WITH_REPEATS_MAX: Final = 300
-"""The same for a history that `registers` has to check, where each level needs a search."""
+"""Weaker levels that need a search by `registers` are checked only up to this many transactions."""
 WEAKER_CAUSAL_MAX: Final = 2_000
 """The same for causal consistency without sessions, whose clocks grow with the square of the transactions."""
 WEAKER_SEARCH_S: Final = 5.0
@@ -375,10 +374,17 @@ class _IsolationCheck:
         if level.strength == COMMITTED:
             return self._check_graph(build_committed_graph(facts, self.strong.weak_edges), level)
 
-        result = self._check_weak(level) if level.strength <= CAUSAL else self._check_strong(level)
+        if level.strength <= CAUSAL:
+            result = self._check_weak(level)
+        else:
+            result = self._report_strong(self.strong.check(level), level)
         has_wrong_reads = any(finding.strength <= level.strength for finding in facts.findings)
-        if result.why_inconclusive and not (facts.is_list.any() or has_wrong_reads or self.budget.spent()):
-            return self._check_registers(level)  # it handles unique values too, and scales further
+        if result.why_inconclusive and not (facts.is_list.any() or has_wrong_reads or self.registers.budget.spent()):
+            result = self._check_registers(level)  # it handles unique values too, and scales further
+        if result.why_inconclusive and level.strength > CAUSAL:
+            proof = self.strong.refute_in_windows(level, self.registers.budget.spent)
+            if proof is not None:
+                return self._report_strong(StrongResult(proof=proof), level)
         return result
 
     def _check_uncommitted(self, level: Level) -> _LevelResult:
@@ -395,17 +401,15 @@ class _IsolationCheck:
             return self._report_cycles(graph.find_cycles(components, level))
         return self._certify(commits=self._list_invocations(commits))
 
-    def _find_serial_order(self, order: int) -> Ints | None:
-        """Return the rows in a serial order that respects `order`, if one is found without a search."""
-        if self.facts.has_repeated_values or self.facts.findings or not self.strong.knows_all_versions:
+    def _prove_snapshot_isolation(self, order: int) -> StrongResult | None:
+        """Return a serial order or a schedule that respects `order`, if the graph gives one."""
+        if self.facts.has_repeated_values or self.facts.findings:
             return None
-        serial, _ = self.strong.graph.sort(order)
-        return serial
+        return self.strong.prove_snapshot_isolation(order)
 
     def _check_weak(self, level: Level) -> _LevelResult:
-        serial = self._find_serial_order(level.order)
-        if serial is not None:
-            return self._certify(order=self._list_invocations(serial))
+        if stronger := self._prove_snapshot_isolation(level.order):
+            return self._report_strong(stronger, level)
         weak = WeakResult()
         if level.strength == CAUSAL and level.order == NO_ORDER:
             # An order with sessions proves this level too, and needs far smaller clocks.
@@ -414,7 +418,9 @@ class _IsolationCheck:
             weak = WeakCheck(self.facts, self.strong.weak_edges, level).check()
         if weak.order is not None:
             return self._certify(commits=self._list_invocations(weak.order))
+        return self._report_weak_cycles(weak, level)
 
+    def _report_weak_cycles(self, weak: WeakResult, level: Level) -> _LevelResult:
         result = _LevelResult(why_inconclusive=weak.why_inconclusive)
         guarantee = self._name_guarantee(level.strength, level.order)
         for cycle in weak.cycles[:CYCLES_MAX]:
@@ -423,30 +429,24 @@ class _IsolationCheck:
             result.violated += list_violated_levels(level.strength, level.order)
         return result
 
-    def _check_strong(self, level: Level) -> _LevelResult:
-        strong = self.strong.check(level)
+    def _report_strong(self, strong: StrongResult, level: Level) -> _LevelResult:
         if strong.serial is not None:
             return self._certify(order=self._list_invocations(strong.serial))
+        if strong.schedule is not None:
+            rows, is_commit = strong.schedule.T
+            return self._certify(schedule=np.column_stack([self.table.invoke[rows], is_commit]).tolist())
         if strong.pairs is not None:
-            return self._certify_snapshots(strong)
+            versions = [
+                {"key": self.table.keys[key], "order": self._list_invocations(rows)}
+                for key, rows in self.strong.list_writers_in_order(strong.pairs).items()
+            ]
+            return self._certify(versions=versions)
         result = self._report_cycles(strong.cycles)
         result.why_inconclusive = strong.why_inconclusive
         if strong.proof is not None:
             result.anomalies.append(self.writer.report_proof(strong.proof, level.name))
             result.violated += list_violated_levels(level.strength, level.order)
         return result
-
-    def _certify_snapshots(self, strong: StrongResult) -> _LevelResult:
-        """Certify snapshot isolation by starts and commits, and parallel snapshot isolation by version orders."""
-        assert strong.pairs is not None
-        if self.level.strength == PARALLEL:
-            versions = [
-                {"key": self.table.keys[key], "order": self._list_invocations(rows)}
-                for key, rows in self.strong.list_writers_in_order(strong.pairs).items()
-            ]
-            return self._certify(versions=versions)
-        schedule = [[int(self.table.invoke[row]), int(is_commit)] for row, is_commit in strong.schedule]
-        return self._certify(schedule=schedule)
 
     def _report_cycles(self, cycles: Sequence[Cycle]) -> _LevelResult:
         result = _LevelResult()
@@ -490,14 +490,17 @@ class _IsolationCheck:
 
     def _check_weaker_levels(self, result: _LevelResult) -> None:
         """Check the weaker levels too, to find the weakest ones that are violated."""
-        needs_search = self.facts.has_repeated_values or self.registers.results
-        txns_max = WEAKER_WITH_REPEATS_MAX if needs_search else WEAKER_MAX
+        strongest = self.level.strength
+        if len(self.table) > WEAKER_WITH_REPEATS_MAX:
+            if self.facts.has_repeated_values:
+                return
+            if self.registers.results:
+                strongest = min(strongest, CAUSAL)  # with unique values, these need no search
         self.registers.budget = Budget(min(WEAKER_SEARCH_S, self.budget.left_s()), self.budget.now_ns)
-        if len(self.table) > txns_max:
-            return
-        serial_levels = [level for level in LEVELS if level.strength == SERIAL and level.order < REAL_TIME]
-        satisfied = [level for level in serial_levels if self._find_serial_order(level.order) is not None]
-        for strength in range(self.level.strength + 1):
+        orders = range(min(self.level.order, REAL_TIME if self.has_real_time else SESSION), -1, -1)
+        order = next(filter(self._prove_snapshot_isolation, orders), None)
+        satisfied = [] if order is None else list_violated_levels(SNAPSHOT, order)[:1]
+        for strength in range(strongest + 1):
             self._check_variants(strength, satisfied, result)
 
     def _check_variants(self, strength: int, satisfied: list[Level], result: _LevelResult) -> None:
@@ -510,13 +513,28 @@ class _IsolationCheck:
                 is_satisfied = any(other.implies(level) for other in satisfied)
                 if is_violated or is_satisfied or self._is_too_costly(level):
                     continue
-                searched = self._check(level)
+                searched = self._find_anomalies(level)
                 if not searched.anomalies:
                     break  # the variants with less order have none either
                 weakest_violated = searched
         finally:  # even if the time limit is reached
             result.anomalies += weakest_violated.anomalies
             result.violated += weakest_violated.violated
+
+    def _find_anomalies(self, level: Level) -> _LevelResult:
+        """Look for violations of a weaker level. Unlike the requested level, it needs no certificate if it holds."""
+        if (
+            len(self.table) <= WEAKER_MAX
+            or not COMMITTED < level.strength <= CAUSAL
+            or not self.strong.knows_all_versions
+        ):
+            return self._check(level)
+        # What violates a weak level also violates snapshot isolation.
+        components = sorted(self.strong.get_snapshot_graph(level.order).components, key=len)
+        if not components:
+            return _LevelResult()
+        readers = np.concatenate(components)[:WEAKER_MAX]
+        return self._report_weak_cycles(WeakCheck(self.facts, self.strong.weak_edges, level, readers).check(), level)
 
     def _is_too_costly(self, level: Level) -> bool:
         """Whether to skip a weaker level that was not requested."""

@@ -11,14 +11,15 @@ A cycle with edges of session order ("-process") or real time ("-realtime") viol
 order. The search tries the types in order: first without such edges, then with sessions, then with real time.
 Reachability decides whether a type exists, and breadth-first searches from a sample of starts then find a short cycle.
 
-Cost: each search takes O(edges). Deciding G-single takes one union of bit sets per edge, and nodes² bits of memory. So
-in a component of more than EXACT_MAX nodes, the weakest type may be missed.
+Cost: each search takes O(edges). Deciding G-single takes one union of bit sets per edge, or more if rw edges lead
+far back in a large component.
 Source: Adya, Liskov and O'Neil, "Generalized Isolation Level Definitions", ICDE 2000; "Elle", VLDB 2020.
 """
 
 from __future__ import annotations
 
 import math
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache
@@ -42,8 +43,8 @@ from splitbrain.verdicts.hierarchy import (
     UNCOMMITTED,
 )
 
-EXACT_MAX: Final = 12_000
-"""In a component with more nodes, G-single and G-nonadjacent are not searched for."""
+BITS_MAX: Final = 4_096
+"""The size of the bit sets that decide G-single. A larger component takes several passes."""
 STARTS_MAX: Final = 64
 """From how many nodes or edges a cycle is searched for. More could only shorten the explanation."""
 HUB_EDGES_MAX: Final = 100_000
@@ -214,8 +215,6 @@ class _ComponentGraph:
             return self._find_cycle_of(_G0_KINDS)
         if strength == COMMITTED:
             return self._find_cycle_of(_G1C_KINDS)
-        if len(self.edges_from) > EXACT_MAX and strength < SERIAL:
-            return None
         if strength == PARALLEL:
             return self._find_cycle_of(_KINDS_BUT_RW) or self._close_rw_edge(self._find_single_rw(), strength)
         if strength == SNAPSHOT:
@@ -227,14 +226,22 @@ class _ComponentGraph:
     def _find_single_rw(self) -> list[CycleEdge]:
         """Find the rw edges that close a cycle without another rw. The other edges must be acyclic."""
         successors = [[edge.target for edge in edges if edge.kind != RW] for edges in self.edges_from]
-        nodes = range(len(successors))
-        reachable = [1 << node for node in nodes]  # bit sets
-        # Invariant: the sets of all nodes after this one in topological order are complete.
-        for node in reversed(list(walk_topologically(successors, ranks=nodes))):
-            check_deadline()
-            for successor in successors[node]:
-                reachable[node] |= reachable[successor]
-        return [edge for edge in self._list_edges(frozenset({RW})) if (reachable[edge.target] >> edge.source) & 1]
+        order = list(walk_topologically(successors, ranks=range(len(successors))))
+        position = {node: index for index, node in enumerate(order)}
+        closing = []
+        for start in range(0, len(order), BITS_MAX):
+            readers = order[start : start + BITS_MAX]
+            rw_edges = [edge for node in readers for edge in self.edges_from[node] if edge.kind == RW]
+            bit_of = {node: 1 << index for index, node in enumerate(readers)}
+            reachable = defaultdict(int, bit_of)  # the readers that each node reaches, as a bit set
+            first = min((position[edge.target] for edge in rw_edges), default=start)
+            # Invariant: the sets of all nodes after this one in topological order are complete.
+            for node in reversed(order[first : start + BITS_MAX]):
+                check_deadline()
+                for successor in successors[node]:
+                    reachable[node] |= reachable[successor]
+            closing += [edge for edge in rw_edges if reachable[edge.target] & bit_of[edge.source]]
+        return sorted(closing, key=lambda edge: edge.source)
 
     def _find_nonadjacent_rw(self) -> list[CycleEdge]:
         """Find the rw edges on cycles without two rw in a row.

@@ -6,7 +6,9 @@
 
 Reads of a list reveal the order of its versions. Also, a transaction that reads a key and then changes it writes the
 next version, unless an update is lost, which parallel snapshot isolation and stronger levels forbid. So the order of
-a register is known if all its writers, except perhaps the first, read it before they write.
+a register is known if all its writers, except perhaps the first, read it before they write. Other registers still
+have *forced* rw edges, which hold in every order: from a read to a writer that read the same version, and from a read
+of the initial state to every writer.
 
 Unread appends come after all other versions, in any order. So each reader of the last version has an rw edge
 to each of them. Where that makes too many edges, they all lead through one extra node, a *hub*.
@@ -18,7 +20,7 @@ Cost: O(n log n) for n micro-operations. Source: Adya, "Weak Consistency", MIT 1
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Final, NamedTuple
 
 import numpy as np
@@ -97,6 +99,7 @@ class VersionOrder:
         starts, lengths: int64 (keys,), each key's slice of `order`.
         is_known: bool (keys,), whether `order` holds all versions of the key except the unseen ones.
         unseen: Unread appends, one for each transaction and key. They follow all of `order`.
+        unordered: The versions of the registers that `order_versions` could not order.
     """
 
     order: Ints
@@ -104,6 +107,7 @@ class VersionOrder:
     lengths: Ints
     is_known: Mask
     unseen: Ints
+    unordered: Ints = field(default_factory=lambda: np.zeros(0, np.int64))
 
 
 def order_observed_versions(facts: Facts) -> VersionOrder:
@@ -124,8 +128,10 @@ def order_versions(facts: Facts) -> VersionOrder:
             is_known[key] = False
         else:
             chains[key] = chain
+    writes = list_register_versions(facts)
+    lists = replace(lists, is_known=is_known, unordered=writes[~is_known[facts.table.micro_op_key[writes]]])
     if not chains:
-        return replace(lists, is_known=is_known)
+        return lists
 
     lengths = lists.lengths.copy()
     lengths[list(chains)] = [len(chain) for chain in chains.values()]
@@ -134,7 +140,7 @@ def order_versions(facts: Facts) -> VersionOrder:
     order[concat_ranges(starts[facts.is_list], lengths[facts.is_list])] = lists.order
     for key, chain in chains.items():
         order[starts[key] : starts[key] + len(chain)] = chain
-    return VersionOrder(order=order, starts=starts, lengths=lengths, is_known=is_known, unseen=lists.unseen)
+    return replace(lists, order=order, starts=starts, lengths=lengths)
 
 
 def _extend_lists(facts: Facts) -> VersionOrder:
@@ -226,9 +232,24 @@ def find_dependencies(facts: Facts, versions: VersionOrder) -> tuple[Edges, int]
     next_versions = versions.order[versions.starts[keys[has_next]] + seen_count[has_next]]
     rw = Edges.between(facts, RW, reads[has_next], next_versions)
 
+    # To a read of the initial state, all versions of an unordered register are like unread appends.
+    is_unordered = ~versions.is_known[key_of[facts.reads.micro_op]]
+    last_reads = np.concatenate([reads[~has_next], facts.reads.micro_op[is_unordered & ~is_written]])
+    rw_to_unseen, hub_count = _link_last_readers(facts, np.append(versions.unseen, versions.unordered), last_reads)
+    rw_to_updates = _link_updates(facts, versions.unordered, is_unordered & is_written)
     ww_to_unseen = _link_last_writers(facts, versions)
-    rw_to_unseen, hub_count = _link_last_readers(facts, versions.unseen, last_reads=reads[~has_next])
-    return Edges.concatenate([ww, wr, rw, *ww_to_unseen, *rw_to_unseen]), hub_count
+    return Edges.concatenate([ww, wr, rw, rw_to_updates, *ww_to_unseen, *rw_to_unseen]), hub_count
+
+
+def _link_updates(facts: Facts, writes: Ints, is_chosen: Mask) -> Edges:
+    """Return an rw edge from each chosen read to one of `writes` whose transaction read the same version, if any."""
+    reads = facts.reads.micro_op[is_chosen]
+    versions, version_of = np.unique(facts.reads.version[is_chosen], return_inverse=True)
+    is_update = np.isin(facts.group[reads], facts.group[writes])
+    next_write = np.full(len(versions), -1)
+    next_write[version_of[is_update]] = facts.last_write[facts.group[reads[is_update]]]
+    missed = next_write[version_of]
+    return Edges.between(facts, RW, reads[missed >= 0], missed[missed >= 0])
 
 
 def _count_versions_seen(facts: Facts, versions: VersionOrder) -> tuple[Ints, Ints]:

@@ -16,6 +16,7 @@ from splitbrain.base.deadline import DeadlineExceeded, check_deadline
 from splitbrain.checkers.transactions.cycles import Cycle, find_weakest_cycles
 from splitbrain.checkers.transactions.dependencies import Edges
 from splitbrain.checkers.transactions.graph_arrays import (
+    ROUNDS_MAX,
     TICKS_PER_EVENT,
     find_earliest_times,
     list_real_time_edges,
@@ -27,6 +28,8 @@ from splitbrain.history.operations import NEVER
 from splitbrain.verdicts.hierarchy import REAL_TIME, SESSION, Level
 
 SETTLING_ROUNDS: Final = 8
+QUICK_ROUNDS: Final = 24
+"""The rounds of `find_earliest_times` where a cycle would be no surprise. Most acyclic graphs need fewer."""
 COMPONENTS_MAX: Final = 100
 """Cycles are reported for at most this many strongly connected components."""
 
@@ -47,8 +50,11 @@ class DependencyGraph:
         self.happened = happened
         self.rows = np.flatnonzero(happened)
 
-    def sort(self, order: int) -> tuple[Ints | None, list[Ints]]:
-        """Return the rows in an order that respects the edges and `order`, or None and the cyclic components."""
+    def sort(self, order: int, *, is_quick: bool = False) -> tuple[Ints | None, list[Ints]]:
+        """Return the rows in an order that respects the edges and `order`, or None and the cyclic components.
+
+        With `is_quick`, give up early if there seems to be a cycle, and return no components.
+        """
         table = self.table
         source = self.edges.source
         target = self.edges.target
@@ -59,13 +65,16 @@ class DependencyGraph:
             ended = np.flatnonzero(table.response != NEVER)
             latest[ended] = table.response[ended] * TICKS_PER_EVENT
         elif order == SESSION:
-            earlier, later = self._session_edges
+            earlier, later = self.session_edges
             source = np.concatenate([source, earlier])
             target = np.concatenate([target, later])
-        times, has_converged = find_earliest_times(source, target, earliest, latest)
+        rounds = QUICK_ROUNDS if is_quick else ROUNDS_MAX
+        times, has_converged = find_earliest_times(source, target, earliest, latest, rounds)
         if has_converged:
             rows = np.argsort(times[: len(table)], kind="stable")
             return rows[self.happened[rows]], []
+        if is_quick:
+            return None, []
 
         # Probably there is a cycle. To find it, real time must be encoded as edges.
         if latest is not None:
@@ -83,28 +92,37 @@ class DependencyGraph:
         return rows[self.happened[rows]], []
 
     @cached_property
-    def _session_edges(self) -> tuple[Ints, Ints]:
+    def session_edges(self) -> tuple[Ints, Ints]:
+        """The sources and targets of the edges of session order."""
         source, target = list_session_edges(self.table.session[self.rows], self.table.response[self.rows])
         return self.rows[source], self.rows[target]
 
     def find_cycles(self, components: Sequence[Ints], level: Level) -> list[Cycle]:
-        """Return the weakest cycles of the components. If time runs out, return those that were found until then."""
+        """Return the weakest cycles of up to COMPONENTS_MAX components, not counting those that the level allows.
+
+        If time runs out, return those that were found until then.
+        """
         cycles: list[Cycle] = []
-        if len(components) > COMPONENTS_MAX:
-            # Sample the whole history, so that a constant failure does not look like a short one.
-            components = [components[number * len(components) // COMPONENTS_MAX] for number in range(COMPONENTS_MAX)]
+        # Begin with a sample of the whole history, so that a constant failure does not look like a short one.
+        sample = {number * len(components) // COMPONENTS_MAX for number in range(COMPONENTS_MAX)}
+        reported = 0
         try:
-            for members in components:
+            for number in sorted(range(len(components)), key=lambda number: number not in sample):
                 if cycles:
                     check_deadline()
-                edges = self._select_edges(members)
-                cycles += find_weakest_cycles(members, edges, self.table, level.strength, level.order)
+                members = components[number]
+                edges = self.select_edges(members)
+                found = find_weakest_cycles(members, edges, self.table, level.strength, level.order)
+                cycles += found
+                reported += bool(found)
+                if reported == COMPONENTS_MAX:
+                    break
         except DeadlineExceeded:
             if not cycles:
                 raise
         return cycles
 
-    def _select_edges(self, members: Ints) -> Edges:
+    def select_edges(self, members: Ints) -> Edges:
         """Return the edges within a component, including the edges of hubs."""
         is_member = np.zeros(self.node_count, bool)
         is_member[members[members < self.node_count]] = True  # without barriers

@@ -47,10 +47,9 @@ from splitbrain.verdicts.hierarchy import (
     MONOTONIC,
     NO_ORDER,
     REAL_TIME,
+    SERIAL,
     SESSION,
     SNAPSHOT,
-    STRICT,
-    STRONG_SESSION,
     Level,
     list_violated_levels,
 )
@@ -157,7 +156,8 @@ class RegisterCheck:
 
     def _list_stronger_levels(self, level: Level) -> list[Level]:
         """Return the levels that imply this one and are worth trying first."""
-        candidates = [STRICT, STRONG_SESSION] if self._has_real_time else [STRONG_SESSION]
+        orders = (REAL_TIME, SESSION) if self._has_real_time else (SESSION,)
+        candidates = [list_violated_levels(strength, order)[0] for order in orders for strength in (SERIAL, SNAPSHOT)]
         if level.order == NO_ORDER and level.strength < SNAPSHOT:
             candidates.append(list_violated_levels(level.strength, SESSION)[0])  # the same level with sessions
         return [other for other in candidates if other.implies(level) and not level.implies(other)]
@@ -172,6 +172,8 @@ class RegisterCheck:
 
     def add_advice(self, reason: str) -> str:
         """Extend the reason for an inconclusive verdict: how ambiguous the history is, and what would help."""
+        if not self._facts.has_repeated_values:
+            return f"{reason}. Reading each key before writing it, or appending to lists, would help"
         if self._has_real_time:
             advice = "More distinct values, or fewer clients, would help"
         else:

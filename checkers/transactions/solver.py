@@ -119,6 +119,10 @@ class Polygraph:
         """Return the ordered pairs, a proof that no order exists, or the reason for giving up."""
         return _PolygraphSearch(self).run(_SearchNode(unordered=list(self.pairs)))
 
+    def refute(self) -> NoOrderProof | None:
+        """Return a proof that no order exists, if forced decisions alone give one."""
+        return _PolygraphSearch(self).refute(_SearchNode(unordered=list(self.pairs)))
+
     def schedule(self, pairs: list[WriterPair]) -> list[tuple[int, bool]]:
         """Return (row, is_commit) in topological order. Only snapshot isolation has separate starts."""
         search = _PolygraphSearch(self)
@@ -317,6 +321,10 @@ class _PolygraphSearch:
         if self.tries > TRIES_MAX or state.depth > DEPTH_MAX or self.problem.is_out_of_time():
             return f"{len(state.unordered):,} pairs of versions remain unordered"
         return self._branch(state, first_decision, order)
+
+    def refute(self, root: _SearchNode) -> NoOrderProof | None:
+        """See `Polygraph.refute`."""
+        return self._build_proof(root, first_decision=0) if self._saturate(root) is None else None
 
     def _solution(self, state: _SearchNode, order: list[int]) -> list[WriterPair]:
         decided = [decision.pair for decision in state.decisions]

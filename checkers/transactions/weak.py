@@ -75,13 +75,20 @@ class WeakCheck:
 
     Args:
         edges: The dependencies. They must not assume that no update is lost.
+        readers: Check only the reads of these rows. Cycles are violations even then, but an order proves nothing.
     """
 
-    def __init__(self, facts: Facts, edges: Edges, level: Level) -> None:
+    def __init__(self, facts: Facts, edges: Edges, level: Level, readers: Ints | None = None) -> None:
         self._facts = facts
         self._table = facts.table
         self._level = level
         self._result = WeakResult()
+        self._is_reader = self._is_included = facts.happened
+        if readers is not None:
+            self._is_reader = np.isin(np.arange(len(self._table)), readers)
+            self._is_included = self._is_reader.copy()
+            wr_edges = edges.select(edges.kind == WR)
+            self._is_included[wr_edges.source[self._is_reader[wr_edges.target]]] = True
         if level.order == SESSION:
             self._session_of: list[int] = self._table.session.tolist()
         else:
@@ -89,7 +96,8 @@ class WeakCheck:
         # Both keep the first edge for each (source, target). Visibility flows only along reads and sessions.
         self._edges: dict[tuple[int, int], CycleEdge] = {}
         self._visibility_edges: dict[tuple[int, int], CycleEdge] = {}
-        for edge in edges.select((edges.kind == WW) | (edges.kind == WR)).walk():
+        edges = edges.select((edges.kind == WW) | (edges.kind == WR))
+        for edge in edges.select(self._is_included[edges.source] & self._is_included[edges.target]).walk():
             self._add_edge(CycleEdge(*edge))
         self._sessions = self._link_sessions()
         self._reads = self._index_reads()
@@ -107,7 +115,7 @@ class WeakCheck:
         Nothing has to follow an indeterminate transaction. So it gets a separate session, with a negative code.
         """
         sessions: dict[int, list[int]] = {}
-        for row in np.flatnonzero(self._facts.happened).tolist():
+        for row in np.flatnonzero(self._is_included).tolist():
             session = self._session_of[row]
             if session in sessions:
                 self._add_edge(CycleEdge(sessions[session][-1], row, SO))
@@ -121,6 +129,7 @@ class WeakCheck:
         """Return the reads of each row, in the order of its micro-ops."""
         table = self._table
         by_micro_op = np.argsort(self._facts.reads.micro_op)
+        by_micro_op = by_micro_op[self._is_reader[table.micro_op_txn[self._facts.reads.micro_op[by_micro_op]]]]
         micro_ops = self._facts.reads.micro_op[by_micro_op]
         versions = self._facts.reads.version[by_micro_op]
         readers = table.micro_op_txn[micro_ops].tolist()
@@ -135,7 +144,7 @@ class WeakCheck:
         """Return, for each row that happened, its last writing micro-op on each key."""
         table = self._table
         micro_ops = self._facts.list_last_writes()
-        micro_ops = micro_ops[self._facts.happened[table.micro_op_txn[micro_ops]]]
+        micro_ops = micro_ops[self._is_included[table.micro_op_txn[micro_ops]]]
         writers = table.micro_op_txn[micro_ops].tolist()
         keys = table.micro_op_key[micro_ops].tolist()
         writes: dict[int, dict[int, int]] = {}

@@ -430,7 +430,7 @@ CERTIFIED_COUNTEREXAMPLES = {
     "schedule": (["<0 x= y+1", "1 y= x+2", "0> x= y+1", "1 x=2 y=1"], "strong-snapshot-isolation"),
     "commits": (["0 x:=1", "<1 x->1 x->2", "0 x:=2", "1> x->1 x->2"], "read-committed"),
     "versions": (
-        ["<0 x:=1", "1 x->1 x:=2", "0> x:=1", "<2 y= z+1", "3 z= y+2", "2> y= z+1"],
+        ["<0 x:=1", "1 x->1 x:=2", "0> x:=1", "<2 y= z+1", "3 z= y+2", "2> y= z+1", "4 y=2 z=", "5 y= z=1"],
         "parallel-snapshot-isolation",
     ),
 }
