@@ -90,7 +90,7 @@ class SnapshotGraph:
         """
         table = self._graph.table
         writers = table.micro_op_txn[unread].astype(np.int64)
-        keys = table.micro_op_key[unread]
+        keys = table.micro_op_key[unread].astype(np.int64)
         order, components = self._separate_writers(writers, keys)
         place = np.argsort(order)
         keys_in: dict[int, list[int]] = {}  # by component
