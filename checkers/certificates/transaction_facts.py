@@ -209,6 +209,11 @@ class TxnHistory:
                     return True
         return False
 
+    def may_be_aborted_read(self, reader: Txn, key: bytes, element: bytes) -> bool:
+        """Whether a failed transaction wrote an element, and may have begun before the reader ended."""
+        writers = self.aborted_writers.get((key, element), ())
+        return any(not self.has_real_time or writer.invoke < reader.response for writer in writers)
+
     def is_initial(self, read: ExternalRead) -> bool:
         """Whether a read returned the initial value, or a list to which nothing was appended."""
         return read.value in ((), self.initial[read.key])

@@ -182,7 +182,7 @@ def _check_read_uncommitted(facts: TxnHistory, txns: Sequence[Txn]) -> Iterator[
         check_deadline()
         for read in txn.reads:
             versions = [(read.key, element) for element in read.elements]
-            is_written = all(version in facts.writers or version in facts.aborted_writers for version in versions)
+            is_written = all(each in facts.writers or facts.may_be_aborted_read(txn, *each) for each in versions)
             if not is_written and read.value != facts.initial[read.key]:
                 yield f"transaction {txn.invoke} reads a value that was never written."
             if isinstance(read.value, tuple):

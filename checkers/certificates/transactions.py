@@ -17,7 +17,7 @@ A certificate is about one `level`. A valid verdict may claim no other, and an a
 The field `found` names a wrong read, after Adya (1999) and Elle (Kingsbury and Alvaro, 2020):
 
     found                forbidden from    meaning
-    garbage-read         read uncommitted  no transaction wrote the element that was read
+    garbage-read         read uncommitted  no transaction wrote the element, except failed ones that began later
     stray-row                              a scan returned a key that does not match its query
     duplicate-elements                     a list has an element more than once, and more often than it was appended
     incompatible-order                     two transactions read lists of which neither is a prefix of the other
@@ -164,8 +164,8 @@ class _WrongRead:
         return self.element in self.seen and not self._writers(self.element) and not is_initial
 
     def is_garbage(self) -> bool:
-        """No transaction wrote the element."""
-        return self._is_uncommitted() and not self._aborted_writers(self.element)
+        """No transaction wrote the element, except failed ones that began after the read."""
+        return self._is_uncommitted() and not self.facts.may_be_aborted_read(self.txn, self.key, self.element)
 
     def is_aborted(self) -> bool:
         """Only transactions that failed wrote the element."""

@@ -205,8 +205,8 @@ class _IsolationCheck:
         self.requested_level = level
         self.level = replace(level, allows_phantoms=False)  # the reads that remain in the table allow none
         self.has_real_time = header.order != "session"
-        self.facts = Facts(table, header.initial)
-        self.writer = AnomalyWriter(self.facts, has_real_time=header.order != "session")
+        self.facts = Facts(table, header.initial, has_real_time=self.has_real_time)
+        self.writer = AnomalyWriter(self.facts)
         self.registers = RegisterCheck(self.facts, self.has_real_time, budget)
 
     @cached_property

@@ -216,10 +216,11 @@ class Facts:
         last_write          [2, 1]                    (groups,), undefined for a group without a write
     """
 
-    def __init__(self, table: TransactionTable, initial: Any = None) -> None:
+    def __init__(self, table: TransactionTable, initial: Any = None, *, has_real_time: bool = False) -> None:
         self.table = table
         self.original_table = table
         self.initial = initial
+        self._has_real_time = has_real_time
         self.findings: list[MicroOpAnomaly] = []
         self.counts: dict[str, int] = {}
         self.unlisted: dict[str, list[int]] = {}
@@ -532,8 +533,30 @@ class Facts:
         self.was_read[writes[writes >= 0]] = True
         self._report("garbage-read", reads[writes < 0], values=values[writes < 0])
         is_aborted = self._is_aborted(writes)
-        self._report("G1a", writes[is_aborted], reads[is_aborted])
+        if is_aborted.any():
+            # A shorter list may have shown the same element earlier.
+            key_of = self.table.micro_op_key
+            related = self.intact_list_reads[np.isin(key_of[self.intact_list_reads], key_of[reads[is_aborted]])]
+            self._report_aborted(writes[is_aborted], reads[is_aborted], *self.table.list_elements(related))
         return writes
+
+    def _report_aborted(self, writes: Ints, reads: Ints, all_reads: Ints, all_values: Ints) -> None:
+        """Report the reads of failed writes.
+
+        A value that was read before its writer began has another origin. Then that read is reported instead, as a
+        garbage read, which violates every level.
+
+        Args:
+            writes, reads: Each failed write, and a read that shows its value.
+            all_reads, all_values: The micro-ops and the values among which to look for such an early read.
+        """
+        table = self.table
+        sources = self.write_index.find_writes(table.micro_op_key[all_reads], all_values)
+        is_early = table.response[table.micro_op_txn[all_reads]] < table.invoke[table.micro_op_txn[sources]]
+        is_early &= np.isin(sources, writes) & self._has_real_time
+        self._report("garbage-read", all_reads[is_early], values=all_values[is_early])
+        is_source = ~np.isin(writes, sources[is_early])
+        self._report("G1a", writes[is_source], reads[is_source])
 
     def _find_versions(self, longest: _LongestLists) -> tuple[Ints, Ints]:
         """Return the micro-op that appended each element of the longest lists, and those reads that repeat an element.
@@ -657,7 +680,8 @@ class Facts:
         writes = writes[~is_garbage]
         self.was_read[writes[writes >= 0]] = True
         is_aborted = self._is_aborted(writes)
-        self._report("G1a", writes[is_aborted], reads[is_aborted])
+        aborted_reads = reads[is_aborted]
+        self._report_aborted(writes[is_aborted], aborted_reads, aborted_reads, table.micro_op_value[aborted_reads])
         is_future = (writes >= 0) & (table.micro_op_txn[writes] == table.micro_op_txn[reads])
         self._report("future-read", reads[is_future])
         self._check_intermediate(reads, writes)

@@ -62,14 +62,9 @@ def name_transactions(rows: Iterable[int]) -> dict[int, str]:
 
 
 class AnomalyWriter:
-    """Turns the findings, cycles and proofs of one history into anomalies.
+    """Turns the findings, cycles and proofs of one history into anomalies."""
 
-    Args:
-        has_real_time: Whether the events are in real-time order.
-    """
-
-    def __init__(self, facts: Facts, *, has_real_time: bool = False) -> None:
-        self.has_real_time = has_real_time
+    def __init__(self, facts: Facts) -> None:
         self.facts = facts
         self.table = facts.table
 
@@ -151,14 +146,6 @@ class AnomalyWriter:
             rule="txn-read",
             certificate={"ops": invocations, "found": finding.rule, "key": key, "element": element},
         )
-        if finding.rule == "G1a" and self.has_real_time and self.table.response[rows[-1]] < invocations[0]:
-            # The failed transaction began after the read had ended, so it is not what was read.
-            names = name_transactions(rows[-1:])
-            sentence = (
-                f"{names[rows[-1]]} {self.describe_micro_op(last_micro_op)}, but {format_json(element)} there was never"
-                f" written. ({self.format_legend(names)})"
-            )
-            return msgspec.structs.replace(anomaly, name="garbage-read", sentence=sentence, ops=(invocations[-1],))
         return add_retry_note(anomaly) if finding.rule == "duplicate-elements" else anomaly
 
     def _name_finding(self, finding: MicroOpAnomaly) -> str:

@@ -193,7 +193,8 @@ def walk_orders(txns, required):
 
 def keeps_uncommitted(events, txns, initial, order):
     """Whether every read was written, and the acknowledged transactions have an order that their overwrites follow."""
-    attempts = [op.value for op in events if op.type == "invoke"]
+    attempts = {index: op.value for index, op in enumerate(events) if op.type == "invoke"}
+    not_failed = {txn.start for txn in txns}
     txns = [txn for txn in txns if txn.outcome == "ok"]
 
     def explains(steps, read):
@@ -204,10 +205,10 @@ def keeps_uncommitted(events, txns, initial, order):
         for read in reader.reads:
             if read.allows(initial.get(read.key)):
                 continue
-            writer_count = sum(explains(steps, read) for steps in attempts)
-            if writer_count == 0:
-                return False
-            if writer_count == 1 and read.key in reader.writes:
+            writers = [start for start, steps in attempts.items() if explains(steps, read)]
+            if not any(start < reader.end or start in not_failed for start in writers):
+                return False  # a failed transaction cannot be read before it begins
+            if len(writers) == 1 and read.key in reader.writes:
                 required |= {(txn, reader) for txn in txns if txn is not reader and explains(txn.steps, read)}
     return any(True for _ in walk_orders(txns, required))
 

@@ -325,11 +325,15 @@ def keeps_uncommitted(events, lists, order):
         if op.type == "invoke":
             attempted += {(key, value) for f, key, value in op.value if f != "r"}
     reads = [(txn, key, result) for txn in txns for _, key, result in txn.reads]
-    for _, key, result in reads:
+    not_failed = {txn.start for txn in list_transactions(events, lists)}
+    for reader, key, result in reads:
+        # A failed transaction cannot be read before it begins.
+        writers = [op for at, op in enumerate(events) if op.type == "invoke" and (at < reader.end or at in not_failed)]
+        readable = [value for op in writers for f, other, value in op.value if f != "r" and other == key]
         if key in lists:
-            if any((key, element) not in attempted for element in result):
+            if any(element not in readable for element in result):
                 return False
-        elif result is not None and (key, result) not in attempted:
+        elif result is not None and result not in readable:
             return False
 
     def fits(commits, reader, key, result):

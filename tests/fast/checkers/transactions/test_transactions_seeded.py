@@ -584,3 +584,12 @@ def test_the_level_is_the_option_else_the_header_else_strict_serializable():
 def test_registers_may_start_with_a_value():
     assert check(history_of(["0 x->7", "1 x:=8"], initial=7)).answer == "valid"
     assert check(history_of(["0 x->", "1 x:=8"], initial=7)).answer == "invalid"
+
+
+@pytest.mark.parametrize("script", [["0 x->1", "1! x:=1", "2 x->1"], ["0 x=1", "1! x+1", "2 x+2", "2 x=1,2"]])
+def test_a_read_before_its_failed_writer_began_violates_every_level(script):
+    for level in ("read-uncommitted", "serializable"):
+        found = {anomaly.name: anomaly.guarantee for anomaly in check(history_of(script), level).anomalies}
+        assert found["garbage-read"] == "read-uncommitted"
+        assert "G1a" not in found
+    assert check(history_of(script, order="session"), "read-uncommitted").answer == "valid"
