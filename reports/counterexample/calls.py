@@ -35,6 +35,7 @@ LABEL_MAX: Final = 20
 MICRO_OPS_MAX: Final = 2
 """How many micro-operations of a transaction a sentence names, unless it is known which keys matter."""
 RELEVANT_MICRO_OPS_MAX: Final = 5
+"""With more micro-operations on the keys that matter, a sentence leaves out repeated accesses."""
 KEY_READS: Final = frozenset({"read", "get", "r", "rr", "rp"})
 """Operations and micro-operations that only look up keys. Unlike `history.functions.READS`, omits queues and logs."""
 _ON_KEYS: Final = frozenset({"read", "read-at", "write", "cas", "get", "put", "delete", "append"})
@@ -347,15 +348,23 @@ def _describe_micro_ops(call: ClientCall, keys: Collection[Any]) -> str:
     has_results = call.status == "ok" and isinstance(call.result, list)
     raw_micro_ops = call.result if has_results else call.argument
     micro_ops = normalize_micro_ops(raw_micro_ops)
-    limit = MICRO_OPS_MAX
     relevant = [micro_op for micro_op in micro_ops if _is_relevant(micro_op, keys)]
-    if relevant:
-        micro_ops = relevant
-        limit = RELEVANT_MICRO_OPS_MAX
-    phrases = [describe_micro_op(micro_op) for micro_op in micro_ops[:limit]]
-    if len(micro_ops) > limit:
-        return f"{' and '.join(phrases)}, and {len(raw_micro_ops) - limit} more"
+    shown = relevant or micro_ops[:MICRO_OPS_MAX]
+    if len(shown) > RELEVANT_MICRO_OPS_MAX:
+        shown = _keep_first_and_last(shown)
+    phrases = [describe_micro_op(micro_op) for micro_op in shown]
+    if len(shown) < len(relevant or micro_ops):
+        return f"{' and '.join(phrases)}, and {len(raw_micro_ops) - len(shown)} more"
     return join_words(phrases) if phrases else ""
+
+
+def _keep_first_and_last(micro_ops: list[list[Any]]) -> list[list[Any]]:
+    """Keep the first and the last read and write of each key, since dependencies arise from those."""
+    places: dict[str, list[int]] = {}
+    for place, (f, key, _) in enumerate(micro_ops):
+        places.setdefault(repr((f, key)), []).append(place)
+    kept = {place for group in places.values() for place in (group[0], group[-1])}
+    return [micro_ops[place] for place in sorted(kept)]
 
 
 def _is_relevant(micro_op: list[Any], keys: Collection[Any]) -> bool:

@@ -3,7 +3,8 @@
 the example has                              it gets
 T1 appends 1 to x, T2 appends 2 to x         the read that shows their order: p3 reads x: [2, 1]
 T1 writes 2 to x, T2 reads x: 1              the write of 1, which came first
-a get that nothing explains                  the last change of its key that had finished
+a get that nothing explains                  the last change of its key that had finished, and a read that settles
+                                             whether another change came after it
 a read of an older value                     the write or the cas that left this value
 a read of what a failed change wrote         that change, with its error
 a list that has an element twice             the append of that element
@@ -39,7 +40,7 @@ def add_supporting_operations(operations: Operations, example: AnomalyExample) -
     calls = {call.index: call for call in example.calls}
     if (append := _find_repeated_append(operations, example)) is not None:
         return replace(example, calls=sort_calls({**calls, append.index: append}.values()), repeated=append)
-    for find in (_find_reads_of_indeterminate, _find_reads_of_order, _find_older_writes, _find_last_change):
+    for find in (_find_reads_of_indeterminate, _find_reads_of_order, _find_older_writes, _find_origin_of_state):
         for call in find(operations, example):
             if len(calls) < CALLS_MAX:
                 calls.setdefault(call.index, call)
@@ -118,18 +119,27 @@ def _find_reads_of_indeterminate(operations: Operations, example: AnomalyExample
             yield from reads[:1]
 
 
-def _find_last_change(operations: Operations, example: AnomalyExample) -> Iterator[ClientCall]:
-    """Yield the last change before a response that is the example's only operation.
+def _find_origin_of_state(operations: Operations, example: AnomalyExample) -> Iterator[ClientCall]:
+    """Yield the operations that fixed the state before the example, which a search for an order takes as given.
 
-    A search for an order may report a single operation, because it begins with the state that others left.
+    That is the last finished change. If concurrent or indeterminate changes may have followed it, the last read tells
+    which of them did.
     """
     anomaly = example.anomaly
-    if anomaly is None or anomaly.rule != "no-order" or len(example.calls) > 1:
+    if anomaly is None or anomaly.rule != "no-order":
         return
+    start = min(call.index for call in example.calls)
     for calls in read_calls_by_key(operations, [anomaly.key]):
-        changes = [call for call in calls if call.f in WRITES and call.status == "ok"]
-        finished = [change for change in changes if change.response < example.decisive.index]
-        yield from finished[-1:]
+        changes = [call for call in calls if call.f in WRITES and call.status != "fail" and call.index < start]
+        last = [change for change in changes if change.response < start][-1:]
+        if len(example.calls) == 1:
+            yield from last
+        since = last[0].index if last else -1
+        candidates = [change for change in changes if change.response > since]
+        reads = [call for call in calls if call.is_read and call.status == "ok" and since < call.response < start]
+        if reads and candidates != last and anomaly.before:
+            yield reads[-1]
+            yield from [change for change in candidates if _may_show(reads[-1], change)][-1:]
 
 
 def _find_reads_of_order(operations: Operations, example: AnomalyExample) -> Iterator[ClientCall]:
