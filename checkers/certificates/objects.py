@@ -61,7 +61,7 @@ def verify_objects(history: History, verdict: Verdict, declared: Model | str = "
         spec = MUTEX
     else:
         spec = model(str(name))
-    spec = spec.choose_start(history.header)
+    spec = spec.choose_form(history.header, history.operations.functions())
 
     ops = [op for op in operations(history) if op.f in spec.fs]
     objects = _split_into_objects(spec, ops, history.header)

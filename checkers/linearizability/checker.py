@@ -102,7 +102,7 @@ class Linearizability:
             name = wanted if isinstance(wanted, str) else wanted.name
             reason = f"This checker supports the models {known}; the history's model is {name}."
             return Verdict(self.info.name, answer="unknown", summary=reason, reason=reason)
-        declared = declared.choose_start(history.header)
+        declared = declared.choose_form(history.header, history.operations.functions())
         verdict = self._build_verdict(history, _check_model(history, declared, budget, self.may_search), budget)
         if verdict.answer != "valid":
             return msgspec.structs.replace(verdict, kinds=declared.kinds)

@@ -1,7 +1,8 @@
 """Models of collections and counters.
 
-The elements of a `set` are independent, so it is checked element by element. A `set-full` or a `list` is read as a
-whole and is one object. The other sets and counters allow reads to lag, so they have no sequential specification.
+The elements of a `set` are independent, so it is checked element by element, unless it has a `read`. Then it is one
+object, like a `set-full` or a `list`. The other sets and counters allow reads to lag, so they have no sequential
+specification.
 """
 
 from __future__ import annotations
@@ -122,30 +123,12 @@ def _choose_set_checkers(header: Header, functions: Collection[str]) -> list[Che
     return [create_linearizability(header)]
 
 
-SET: Final = Model(
-    name="set",
-    fs=("add", "remove", "contains"),
-    step=_step_set,
-    initial=False,
-    key=lambda call: (call.key, call.argument),
-    is_read_only=lambda call: call.f == "contains" or parse_reported_change(call.argument, call.result) is False,
-    describe_state=lambda state: "in the set" if state else "not in the set",
-    fast_rule=import_rule("datatypes.set_members:decide"),
-    checkers=_choose_set_checkers,
-    summary="a linearizable set: add, remove, contains; or add and read, as set-full",
-    cost="O(n log n) for elements added and removed once; else search",
-    source="Abdulla et al., PLDI 2025",
-    has_stateless_processes=True,
-)
-
-
-def _step_grow_set(state: frozenset[Any], call: Call) -> Any:
-    if call.f == "add":
-        is_new = call.argument not in state
-        reported_change = parse_reported_change(call.argument, call.result)
-        if reported_change is not None and reported_change != is_new:
+def _step_whole_set(state: frozenset[Any], call: Call) -> Any:
+    if call.f != "read":
+        is_present = _step_set(call.argument in state, call)
+        if is_present is IMPOSSIBLE:
             return IMPOSSIBLE
-        return state | {call.argument}
+        return state | {call.argument} if is_present else state - {call.argument}
     elements = call.result or ()
     if len(elements) != len(state):  # also rejects a read that shows an element twice
         return IMPOSSIBLE
@@ -203,7 +186,7 @@ def _step_log(state: tuple[Any, ...], call: Call) -> Any:
 SET_FULL: Final = Model(
     name="set-full",
     fs=("add", "read"),
-    step=_step_grow_set,
+    step=_step_whole_set,
     initial=lambda value: frozenset(value or ()),
     is_read_only=lambda call: call.f == "read" or parse_reported_change(call.argument, call.result) is False,
     canonicalize=_canonicalize_sets,
@@ -212,6 +195,31 @@ SET_FULL: Final = Model(
     summary="a grow-only set; every read must be complete: add, read",
     synonyms=("grow-set",),
     has_stateless_processes=True,
+)
+SET: Final = Model(
+    name="set",
+    fs=("add", "remove", "contains"),
+    step=_step_set,
+    initial=False,
+    key=lambda call: (call.key, call.argument),
+    is_read_only=lambda call: call.f == "contains" or parse_reported_change(call.argument, call.result) is False,
+    describe_state=lambda state: "in the set" if state else "not in the set",
+    fast_rule=import_rule("datatypes.set_members:decide"),
+    checkers=_choose_set_checkers,
+    summary="a linearizable set: add, remove, contains, read; with only add and read, as set-full",
+    cost="O(n log n) for elements added and removed once; else search",
+    source="Abdulla et al., PLDI 2025",
+    has_stateless_processes=True,
+    extensions=(
+        SET_FULL,
+        Model(
+            name="set",
+            fs=("add", "remove", "contains", "read"),
+            step=_step_whole_set,
+            initial=SET_FULL.initial,
+            is_read_only=lambda call: call.f == "contains" or SET_FULL.is_read_only(call),
+        ),
+    ),
 )
 SET_FINAL: Final = Model(
     name="set-final",

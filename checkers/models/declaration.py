@@ -133,6 +133,8 @@ class Model:
             Then a history with many equal timestamps can be proven invalid without trying every order of them.
         from_unknown: The same model with an `initial` that stands for any state, if it has such a form. It checks a
             history whose header says `initial_unknown`.
+        extensions: Other forms of the model, for histories with a function that is not in `fs`. The first that has
+            all functions of the history is used.
     """
 
     name: str
@@ -162,6 +164,7 @@ class Model:
     begins_full: bool = False
     has_stateless_processes: bool = False
     from_unknown: Model | None = None
+    extensions: tuple[Model, ...] = ()
 
     def __post_init__(self) -> None:
         if not self.is_sequential and self.checkers is None:
@@ -172,9 +175,10 @@ class Model:
         """Whether it has a `step`, so that its histories can be checked for linearizability."""
         return self.step is not _reject_step
 
-    def choose_start(self, header: Header) -> Model:
-        """Return the form of this model for the header's initial state."""
-        return self.from_unknown if header.initial_unknown and self.from_unknown else self
+    def choose_form(self, header: Header, functions: Collection[str]) -> Model:
+        """Return the form of this model for the initial state and the functions of a history."""
+        form = next((form for form in (self, *self.extensions) if set(functions) <= set(form.fs)), self)
+        return form.from_unknown if header.initial_unknown and form.from_unknown else form
 
     def initial_state(self, header: Header) -> Any:
         """Compute the state before the first call of a history with this header."""

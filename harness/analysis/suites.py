@@ -130,13 +130,29 @@ def require_fit(checkers: Sequence[Checker], model: str, functions: Collection[s
     Raises:
         PlanError: A checker does not support the model or one of the functions.
     """
+    from splitbrain.checkers import models
+
     for checker in checkers:
         info = checker.info
+        if info.name == "linearizability" and not models.model(model).is_sequential:
+            raise PlanError(f"The checker {info.name} cannot check the model {model}; {_advise_linearizable(model)}.")
         if not can_check(checker, model):
             raise PlanError(f"The checker {info.name} cannot check the model {model}, only {', '.join(info.models)}.")
         if unknown := info.list_unknown(model, set(functions)):
             advice = "linearizability can" if unknown[0] in info.unsupported else "map or ignore it with --names"
             raise PlanError(f"The checker {info.name} cannot check the operation {unknown[0]}; {advice}.")
+
+
+def _advise_linearizable(model: str) -> str:
+    """Say how to check the linearizability of a history whose model has no sequential specification."""
+    from splitbrain.checkers import models
+
+    if is_transactional(model):
+        return "use --check strict-serializable, its equivalent for transactions"
+    for other in map(models.model, filter(models.is_built_in, list_models())):
+        if other.is_sequential and other.fs == models.model(model).fs:
+            return f"use --model {other.name}"
+    return "remove it from --check"
 
 
 def list_models() -> list[str]:

@@ -44,7 +44,7 @@ def find_linearizations(
     if is_inconclusive and not is_built_in(name):
         return []
     try:
-        declared = model(name)
+        declared = model(name).choose_form(history.header, history.operations.functions())
         targets = build_objects(history, declared) if declared.is_sequential else []
     except SplitbrainError:
         return []

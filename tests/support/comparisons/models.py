@@ -21,7 +21,8 @@ KEYS = 50
 def separate_by_key(declared: Model) -> Model:
     """Return a copy of the model that keeps the histories of a batch apart by key."""
     original_key = declared.key
-    return replace(declared, key=lambda call: (call.key, original_key(call)))
+    extensions = tuple(map(separate_by_key, declared.extensions))
+    return replace(declared, key=lambda call: (call.key, original_key(call)), extensions=extensions)
 
 
 def check(header: Header, declared: Model, events: list[Op]) -> set[int]:

@@ -63,6 +63,28 @@ def test_no_checker_flags_a_correct_history(model, operations):
     assert {name: code for name, code in codes.items() if code not in (0, 2, 254)} == {}
 
 
+@pytest.mark.parametrize(("model", "operations"), CORRECT)
+def test_linearizability_is_decided_or_rejected_with_advice(model, operations, capsys):
+    save(model, operations)
+    code = main(["check", FILE, "--check", "linearizability"])
+    has_advice = "strict-serializable" in capsys.readouterr().err
+    assert (code, has_advice) == ((254, True) if model == "transactions" else (0, False))
+
+
+def test_a_shortened_transaction_shows_every_key_of_its_cycle(capsys):
+    appends = ",".join(f'["append","x",{element}]' for element in range(7))
+    save("transactions", f'0 txn [{appends},["r","y",[]]]; 1 txn [["r","x",[]],["append","y",1]]')
+    assert main(["check", FILE, "--check", "serializable"]) == 1
+    assert "appends 6 to x and reads y: [], and 5 more" in " ".join(capsys.readouterr().out.split())
+
+
+def test_a_counterexample_shows_the_read_that_fixed_the_state(capsys):
+    save("kv", '0 put "a"; 1 put "b"; 2 get "b"; 0 get "a"')
+    Path(FILE).write_text(Path(FILE).read_text().replace('"b", "type": "ok"', '"b", "type": "info"', 1))
+    assert main(["check", FILE]) == 1
+    assert re.search(r"p1 writes b.*\n.*p2 reads x: b", capsys.readouterr().out)
+
+
 def test_a_run_rejects_a_checker_of_another_model(capsys):
     assert main(["run", "--workload", "queue", "--check", "monotonic-reads", "--time-limit", "1"]) == 254
     assert "queue workload tests none of --check monotonic-reads" in capsys.readouterr().err
