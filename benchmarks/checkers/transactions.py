@@ -15,7 +15,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -37,6 +37,7 @@ RECHECK_LENGTH = 100_000
 HEADING = (
     f"{'transactions':>12}{'file MB':>9}{'read s':>8}{'check s':>9}{'txn/s':>10}{'MB':>7}{'re-check s':>12}  answer"
 )
+EventGenerator = Callable[[int], Iterator[dict[str, Any]]]
 
 
 class ListStore:
@@ -105,11 +106,11 @@ def generate_events(length: int) -> Iterator[dict[str, Any]]:
             running[process] = OpenTransaction(results, has_taken_effect=True)
 
 
-def write_history(path: Path, length: int) -> None:
+def write_history(path: Path, length: int, generate: EventGenerator = generate_events) -> None:
     """Write a history of `length` transactions without keeping its events in memory."""
     with path.open("wb") as file:
         file.write(b'{"splitbrain":1,"model":"list-append"}\n')
-        for index, event in enumerate(generate_events(length)):
+        for index, event in enumerate(generate(length)):
             file.write(msgspec.json.encode({"index": index, "time": index * 1000, **event}) + b"\n")
 
 

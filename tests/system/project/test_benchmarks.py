@@ -21,6 +21,7 @@ COMMANDS = {
     "checkers/objects.py": "--operations 500 --only queue",
     "checkers/repeated_values.py": "1000",
     "checkers/sessions.py": "1000",
+    "checkers/snapshot_isolation.py": "1000",
     "checkers/transactions.py": "10000",
     "reports/index.py": "20",
     "reports/page.py": "1000",
