@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 from types import SimpleNamespace
 from typing import Any, NamedTuple
+from unittest.mock import AsyncMock
+from urllib.parse import parse_qsl
 
 import pytest
 
@@ -41,7 +43,8 @@ class FakeApiServer:
         self.answers: list[Any] = []
         self.requests: list[ApiRequest] = []
 
-    def request_json(self, _http: object, method: str, path: str, body: Any = None) -> Any:
+    def request_json(self, http: Any, method: str, path: str, body: Any = None) -> Any:
+        assert http.host.startswith("10.0.0.")
         self.requests.append(ApiRequest(method=method, path=path, body=body))
         answer = self.answers.pop(0)
         if isinstance(answer, Exception):
@@ -153,3 +156,57 @@ def test_only_a_new_pod_network_shows_that_a_manager_works(
     api.answers = list(answers)
     cluster: Any = SimpleNamespace(members=members_at({"n1": ("10.0.0.1", 6443)}, SYSTEM.ports))
     assert bool(asyncio.run(SYSTEM.find_stalled(cluster))) == is_stalled
+
+
+ONE_KEY = {"fieldSelector": "metadata.name=key-6b"}
+
+
+def parse_query(path: str) -> dict[str, str]:
+    resource, _, query = path.partition("?")
+    assert resource == "/api/v1/namespaces/default/configmaps"
+    return dict(parse_qsl(query))
+
+
+@pytest.mark.parametrize(
+    ("first", "answers"),
+    [
+        (Op(f="write", key="k", value=1), [NOT_FOUND, (201, config_map(9))]),
+        (Op(f="cas", key="k", value=[2, 3]), [(200, config_map(9))]),
+        (Op(f="put", key="k", value=1), [(200, config_map(9))]),
+    ],
+)
+@pytest.mark.parametrize(
+    ("read", "op", "query"),
+    [
+        ("list", Op(f="read", key="k"), {}),
+        ("any", Op(f="read", key="k"), {"resourceVersion": "0"}),
+        ("not-older", Op(f="read", key="k"), {"resourceVersion": "9", "resourceVersionMatch": "NotOlderThan"}),
+        ("get", Op(f="read-at", key="k", value=5), {"resourceVersion": "5", "resourceVersionMatch": "Exact"}),
+    ],
+)
+def test_each_read_asks_for_its_version(
+    api: FakeApiServer, first: Op, answers: Any, read: str, op: Op, query: Any
+) -> None:
+    api.answers = [*answers, (200, listing(10, config_map(4, "7"))), (200, listing(10))]
+    seen, present, absent = api.invoke(first, op, op, read=read)
+    assert (seen.version[1], present.value, absent.value, absent.type) == (9, 7, None, "ok")
+    assert (api.requests[-1].method, parse_query(api.requests[-1].path)) == ("GET", ONE_KEY | query)
+
+
+@pytest.mark.parametrize(
+    ("watch", "query", "version"),
+    [
+        ({"key": "k", "from": 5}, ONE_KEY | {"resourceVersion": "4"}, None),
+        ({"prefix": "k", "from": 1}, {"resourceVersion": "1"}, None),
+        ({"prefix": "k"}, {"resourceVersion": "10"}, (0, 10)),
+    ],
+)
+def test_a_watch_begins_at_its_revision(api: FakeApiServer, watch: Any, query: Any, version: Any, monkeypatch) -> None:
+    follow = AsyncMock()
+    monkeypatch.setattr(kubernetes_client.KubernetesClient, "_follow", follow)
+    monkeypatch.setattr(products, "JsonStream", lambda http, method, path: (http.host, method, parse_query(path)))
+    api.answers = [(200, listing(10))]
+    [completion] = api.invoke(Op(f="watch", value=watch, node="n2"))
+    assert (completion.type, completion.version) == ("ok", version)
+    streaming = {"watch": "true", "allowWatchBookmarks": "true", "timeoutSeconds": "6"}
+    follow.assert_called_once_with(("10.0.0.2", "GET", streaming | query))

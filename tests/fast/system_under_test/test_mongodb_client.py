@@ -145,3 +145,39 @@ def test_behind_a_proxy_the_servers_report_the_primary_and_clients_share_no_pool
 
     assert [asyncio.run(write()), asyncio.run(write())] == ["ok", "ok"]
     assert opened == [*NAMES, "proxy-n1", "proxy-n1"]
+
+
+@pytest.mark.parametrize("concern", ["linearizable", "snapshot", "majority", "local"])
+@pytest.mark.parametrize(("read", "node"), [("primary", "n1"), ("replica", "n2")])
+def test_a_read_has_the_strongest_concern_that_its_node_offers(concern, read, node, monkeypatch) -> None:
+    server = start_servers(monkeypatch, "n1")[node]
+    server.documents.find_one.return_value = {"text": "7"}
+    completion = invoke(Op(f="read", key="k"), read=read, read_concern=concern)
+    level = "majority" if (concern, read) == ("linearizable", "replica") else concern
+    assert (completion.value, completion.node) == (7, node)
+    assert server.documents.with_options.call_args.kwargs["read_concern"].level == level
+    server.pool.start_session.assert_called_with(causal_consistency=level != "linearizable")
+    server.documents.find_one.assert_called_once_with({"_id": "k"}, session=server.session)
+
+
+@pytest.mark.parametrize("concern", ["majority", 1])
+@pytest.mark.parametrize(("op", "text"), [(WRITE, "1"), (APPEND, "[7, 1]")])
+def test_a_write_has_its_concern_and_belongs_to_its_session(op, text, concern, monkeypatch) -> None:
+    server = start_servers(monkeypatch, "n1")["n1"]
+    server.documents.find_one.return_value = {"text": "[7]"}
+    assert invoke(op, write_concern=str(concern)).value == op.value
+    update = {"$set": {"text": text}, "$inc": {"writes": 1}}
+    server.documents.update_one.assert_called_once_with({"_id": "k"}, update, upsert=True, session=server.session)
+    settings = (server.session.start_transaction if op is APPEND else server.documents.with_options).call_args.kwargs
+    assert settings["write_concern"].document == {"w": concern}
+    if op is APPEND:
+        assert settings["read_concern"].level == "snapshot"
+        server.documents.find_one.assert_called_once_with({"_id": "k"}, session=server.session)
+
+
+@pytest.mark.parametrize("document", [{"_id": "k"}, {"text": 7}, {"text": "[1,"}, {"text": "7"}])
+def test_a_transaction_reports_a_corrupt_document(document, monkeypatch) -> None:
+    server = start_servers(monkeypatch, "n1")["n1"]
+    server.documents.find_one.return_value = document
+    assert invoke(APPEND).reason == "corrupt-value"
+    server.session.commit_transaction.assert_not_called()

@@ -46,6 +46,7 @@ class Server:
         local_reads: The values of `--read` with which an isolated follower serves reads from its own copy.
         drop: Drops the table of its own clients; None if there is none.
         has_table: Whether the server reports that a URL's table is missing. Otherwise its keys are just absent.
+        audits_isolated: Whether an audit can still connect to an isolated follower, and read its copy.
     """
 
     name: str
@@ -55,6 +56,7 @@ class Server:
     local_reads: tuple[str, ...] = ("replica", "follower")
     drop: Callable[[Subject], Any] | None = None
     has_table: bool = True
+    audits_isolated: bool = True
 
 
 QUICK = [
@@ -68,8 +70,21 @@ SLOW = [
     Server("mysql-group", nodes=1, drop=drop_table),
     Server("galera", nodes=1, drop=drop_table),
     Server("mongodb", "mongodb://client:PASSWORD@{host}:{port}/splitbrain", has_table=False),
-    Server("nats", "nats://{host}:{port}", options={"read": "leader"}, local_reads=("direct",), drop=drop_bucket),
-    Server("zookeeper", "zookeeper://{host}:{port}", options={"read": "quorum"}, local_reads=("local",)),
+    Server(
+        "nats",
+        "nats://{host}:{port}",
+        options={"read": "leader"},
+        local_reads=("direct",),
+        drop=drop_bucket,
+        audits_isolated=False,
+    ),
+    Server(
+        "zookeeper",
+        "zookeeper://{host}:{port}",
+        options={"read": "quorum"},
+        local_reads=("local",),
+        audits_isolated=False,
+    ),
     Server("kubernetes", nodes=1),
 ]
 SERVERS = [*QUICK, *(pytest.param(server, marks=pytest.mark.extended) for server in SLOW)]
@@ -89,6 +104,49 @@ def subjects(server: Server) -> Iterator[list[Subject]]:
             return
         with connect_by_url(built_in, server.url) as by_url:
             yield [built_in, by_url]
+
+
+def list_steps(a: str, b: str) -> list[tuple[str, Any, Any, Any]]:
+    """Operations on two new keys, as (f, key, argument, result or error)."""
+    return [
+        ("read", a, None, None),
+        ("cas", a, [1, 2], "mismatch"),
+        ("cas", a, [None, 1], [None, 1]),
+        ("increment", a, 2, 3),
+        ("add", b, 1, 1),
+        ("append", b, 2, 2),
+        ("remove", b, 1, 1),
+        ("contains", b, 1, False),
+        ("contains", b, 2, True),
+        ("txn", None, [["append", b, 3], ["r", b, None]], [["append", b, 3], ["r", b, [2, 3]]]),
+        ("txn", None, [["r", a, None], ["w", a, 4], ["r", a, None]], [["r", a, 3], ["w", a, 4], ["r", a, 4]]),
+        ("delete", a, None, True),
+        ("read", a, None, None),
+        ("txn", None, [["append", a, 1], ["r", a, None]], [["append", a, 1], ["r", a, [1]]]),
+        ("write", a, 5, 5),
+        ("read", a, None, 5),
+    ]
+
+
+def test_operations_have_their_results_and_concurrent_updates_are_not_lost(subjects: list[Subject]) -> None:
+    async def append_five(subject: Subject, key: str, first: int) -> None:
+        async with subject.open(deadline_s=60) as client:
+            for element in range(first, first + 5):
+                await repeat_until(client, Op(f="append", key=key, value=element), lambda op: op.type != "fail")
+
+    async def check(subject: Subject) -> None:
+        prefix = make_key()
+        async with subject.open(subject.cluster.nodes[-1], deadline_s=60) as client:
+            await succeed(client, Op(f="read", key=prefix))  # waits until it knows the primary
+            for f, key, argument, expected in list_steps(f"{prefix}a", f"{prefix}b"):
+                if f in subject.clients.operations:
+                    completion = await client.invoke(Op(f=f, key=key, value=argument))
+                    assert (completion.error or completion.value) == expected, completion
+            await asyncio.gather(*(append_five(subject, prefix, first) for first in (0, 5, 10)))
+            assert sorted(await succeed(client, Op(f="read", key=prefix))) == list(range(15))
+
+    for subject in subjects:
+        subject.run(check(subject))
 
 
 def list_updates(key: str) -> list[tuple[Op, str, Any, Any]]:
@@ -227,6 +285,8 @@ def test_only_local_reads_are_stale_on_an_isolated_follower(server: Server, subj
         await subject.system.wait_ready(cluster, subjects[0].options, 120)
         leader = (await subject.system.cluster_status(cluster)).leader or "n1"
         follower = max(cluster.nodes, key=lambda node: node != leader)
+        if subject.clients.queries_roles and subject.clients is not subject.system:
+            assert (await subject.clients.query_leaders(cluster)).claims == {leader}
         read = Op(f="read", key=make_key())
         async with AsyncExitStack() as stack:
             writer = await stack.enter_async_context(subject.open(leader))
@@ -243,6 +303,11 @@ def test_only_local_reads_are_stale_on_an_isolated_follower(server: Server, subj
             for mode in readers.keys() & server.local_reads:
                 stale = await repeat_until(readers.pop(mode), read, lambda completion: completion.type == "ok")
                 assert (stale.value, stale.node) == (1, follower), mode
+            if subject.clients.has_replica_method("read_replica") and server.audits_isolated:
+                members = subject.clients.members_of(cluster)
+                for node, text in {follower: "1", leader: "2"}.items():
+                    copy = await call(subject.clients.read_replica, members[node], [read.key], subject.options)
+                    assert copy[read.key].split()[-1] == text
             for fresh in await asyncio.gather(*(reader.invoke(read) for reader in readers.values())):
                 assert fresh.type == "fail" or (fresh.value == 2 and fresh.node != follower), fresh
 

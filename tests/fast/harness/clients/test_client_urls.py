@@ -321,3 +321,24 @@ def test_redis_keys_are_removed_beyond_a_node_that_is_down() -> None:
     with pytest.raises(RedisError):
         clients.remove(Mock(nodes=["down", "up"]))
     clients._delete_keys.assert_called_with("up")
+
+
+@pytest.mark.parametrize(
+    ("url", "login"),
+    [
+        ("postgresql://u:p@h/d", {"user": "u", "password": "p", "dbname": "d"}),
+        ("mysql://u:p@h/d", {"user": "u", "password": "p", "database": "d"}),
+        ("mysql://h", {"user": "root"}),
+        ("redis://u:p@h/2", {"username": "u", "password": "p", "db": 2}),
+        ("redis://h", {"username": None, "password": None, "db": 0}),
+        ("mongodb://u:p@h/d", {"username": "u", "password": "p", "authsource": "d"}),
+        ("mongodb://u:p@h?retryWrites=true&w=0", {"authsource": "admin", "retrywrites": None, "w": None}),
+        ("nats://u:p@h?token=t&creds=c", {"user": "u", "password": "p", "token": "t", "user_credentials": "c"}),
+        ("zookeeper://u:p@h", {"auth_data": [("digest", "u:p")]}),
+        ("kafka://u:p@h", {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN"}),
+        ("kafka://u:p@h", {"sasl.username": "u", "sasl.password": "p"}),
+    ],
+)
+def test_the_login_of_a_url_reaches_its_driver(url: str, login: dict) -> None:
+    built = find_url_clients({"client": url}).build_login()
+    assert {name: built.get(name) for name in login} == login

@@ -6,6 +6,7 @@ import asyncio
 import time
 from collections.abc import Mapping
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -196,3 +197,22 @@ def test_some_requests_pause_for_at_most_half_their_time(options: dict[str, int]
     pauses = Pauses(options, timeout_s=2)
     lengths_s = sorted(pauses.take_s() for _ in range(16))
     assert lengths_s == [0] * 14 + [longest_s] * 2
+
+
+@pytest.mark.parametrize("error", [OSError("reset"), TimeoutError(), Refused("no leader")])
+@pytest.mark.parametrize(
+    ("method", "op", "writes"),
+    [
+        ("increment", Op(f="increment", key="k", value=1), True),
+        ("delete", Op(f="delete", key="k"), True),
+        ("transfer", Op(f="transfer", key="k", value={"from": "a", "to": "b", "amount": 1}), True),
+        ("transact", Op(f="txn", value=[["r", "k", None], ["w", "k", 1]]), True),
+        ("transact", Op(f="txn", value=[["r", "k", None]]), False),
+        ("read_balances", Op(f="read", key="k", value=["a"]), False),
+        ("get_latest", Op(f="cas", key="k", value=[1, 2]), False),
+    ],
+)
+def test_the_errors_of_optional_methods_are_classified_too(method: str, op: Op, writes: bool, error: Exception) -> None:
+    [completion] = invoke_all(Table(), op, kind=type("Failing", (Store,), {method: Mock(side_effect=error)}))
+    assert completion.type == ("info" if writes and not isinstance(error, Refused) else "fail")
+    assert (completion.node, completion.reason) == ("n1", "timeout" if isinstance(error, TimeoutError) else None)

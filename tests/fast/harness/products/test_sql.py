@@ -25,9 +25,11 @@ class FakeConnection:
 
     def __init__(self, file: Path) -> None:
         self.sqlite = sqlite3.connect(file, isolation_level=None, check_same_thread=False, timeout=10)
+        self.statements: list[str] = []
         self.failures: dict[str, Exception] = {}  # by verb: the error of the next such statement
 
     def execute(self, statement: str, parameters: tuple[Any, ...] = ()) -> Any:
+        self.statements.append(statement)
         verb = statement.split()[0]
         if verb in self.failures:
             raise self.failures.pop(verb)
@@ -212,3 +214,24 @@ def test_a_transfer_may_empty_an_account(product: Sqlite) -> None:
     transfer = Op(f="transfer", key="bank", value={"from": "a2", "to": "a1", "amount": before.value["a2"]})
     _, after = invoke_all(product, transfer, read)
     assert after.value == {"a1": sum(before.value.values()), "a2": 0}
+
+
+@pytest.mark.parametrize("isolation", ["read-committed", "repeatable-read", "serializable"])
+@pytest.mark.parametrize("read", ["primary", "replica"])
+@pytest.mark.parametrize(
+    ("op", "is_read_only"),
+    [
+        (Op(f="txn", value=[["r", "a", None], ["rr", ["a", "b"], None]]), True),
+        (Op(f="read", key="bank", value=["a", "b"]), True),
+        (Op(f="txn", value=[["r", "a", None], ["w", "a", 1]]), False),
+        (Op(f="transfer", key="bank", value={"from": "a", "to": "b", "amount": 1}), False),
+    ],
+)
+def test_a_transaction_has_the_chosen_level_unless_a_replica_serves_it(
+    product: Sqlite, op: Op, is_read_only: bool, read: str, isolation: str
+) -> None:
+    [completion] = invoke_all(product, op, read=read, isolation=isolation)
+    level, node = ("repeatable-read", "n2") if is_read_only and read == "replica" else (isolation, "n1")
+    begin, *_, end = product.connections[-1].statements
+    assert (begin, end) == (f"BEGIN ISOLATION LEVEL {level.upper().replace('-', ' ')}", "COMMIT")
+    assert (completion.type, completion.node) == ("ok", node)

@@ -297,3 +297,26 @@ def test_read_primary_follows_the_leader_command(store: Store, tmp_path: Path, m
         await test.close_clients()
 
     asyncio.run(run())
+
+
+@pytest.mark.parametrize(("pages_before", "element"), [(1, 0), (2, 3), (3, 5)])
+def test_the_pages_of_a_read_are_a_snapshot(
+    store: Store, monkeypatch: pytest.MonkeyPatch, pages_before: int, element: int
+) -> None:
+    """During the read, one element is replaced, and the last one too. The read must show both changes or neither."""
+    before = list(range(8))
+    after = [100 + each if each in (element, 7) else each for each in before]
+
+    def answer(method: str, path: str, body: Any) -> tuple[int, Any]:
+        key, _, offset = path.partition("?from=")
+        elements = store.values.setdefault(key, [])
+        if method == "POST":
+            elements.append(body)
+            return 200, {"ok": True}
+        if key == "changing":
+            return 200, {"value": (before if len(store.ids) <= pages_before else after)[int(offset or 0) :][:2]}
+        return 200, {"value": elements[int(offset or 0) :]}
+
+    monkeypatch.setattr(store, "answer", answer)
+    [read] = send(store, LIST | {"http_next_page": "GET /{key}?from={offset}"}, Op(f="read", key="changing"))
+    assert read.value in (before, after)
