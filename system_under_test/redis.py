@@ -17,7 +17,6 @@ from redis.backoff import NoBackoff
 from redis.retry import Retry
 
 from splitbrain.harness import products as sb
-from splitbrain.harness.products.key_value import CorruptValueError
 
 GROUP = "splitbrain"
 """The name under which the Sentinels know the primary and its replicas."""
@@ -160,7 +159,7 @@ class RedisStore:
         """Convert the error of a command to `Refused` if its code says that nothing happened."""
         code = find_error_code(error)
         if code == "WRONGTYPE":
-            return CorruptValueError("the key does not hold a string")
+            return sb.CorruptValueError("the key does not hold a string")
         if code in REJECTIONS:
             return sb.Refused(f"{code} {str(error).removeprefix(code).strip()}")
         return error

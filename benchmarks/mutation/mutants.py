@@ -33,7 +33,8 @@ AREAS = {
 """Patterns of the files to mutate, relative to splitbrain/."""
 TESTS = """tests/fast tests/slow/core tests/slow/checkers tests/slow/harness/analysis tests/slow/harness/campaigns
     tests/slow/harness/clients tests/slow/harness/faults tests/slow/harness/health tests/slow/harness/products
-    tests/slow/harness/runs tests/system/system_under_test/test_client_contract.py"""
+    tests/slow/harness/runs tests/slow/system_under_test/test_kafka_client.py
+    tests/system/system_under_test/test_client_contract.py"""
 SETTINGS = """
 [tool.mutmut]
 source_paths = ["splitbrain"]

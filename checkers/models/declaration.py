@@ -177,7 +177,10 @@ class Model:
 
     def choose_form(self, header: Header, functions: Collection[str]) -> Model:
         """Return the form of this model for the initial state and the functions of a history."""
-        form = next((form for form in (self, *self.extensions) if set(functions) <= set(form.fs)), self)
+        forms = [self, *self.extensions]
+        if header.initial and isinstance(header.initial, list):
+            forms = [form for form in forms if callable(form.initial)]  # the others would ignore these elements
+        form = next((form for form in forms if set(functions) <= set(form.fs)), self)
         return form.from_unknown if header.initial_unknown and form.from_unknown else form
 
     def initial_state(self, header: Header) -> Any:

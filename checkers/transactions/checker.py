@@ -68,6 +68,7 @@ from splitbrain.verdicts.hierarchy import (
     UNCOMMITTED,
     Level,
     describe_unknown,
+    get_level,
     level_of,
     list_violated_levels,
     select_weakest,
@@ -84,7 +85,9 @@ VALUE_RULES: Final = frozenset({"internal", "garbage-read", "stray-row", "G1a", 
 WITNESS_TIME_FRACTION: Final = 0.3
 """The fraction of the remaining time that is spent on shrinking a witness."""
 WEAKER_MAX: Final = 20_000
-"""After a violation in a longer history with a known version order, `weak` checks only this many, those on cycles."""
+"""After a violation in a longer history, the weak levels are checked on this many transactions, taken from cycles."""
+WEAKER_BLIND_MAX: Final = 100_000
+"""That needs a known version order. With blind writes, a longer history than this gets no check of the weak levels."""
 WEAKER_WITH_REPEATS_MAX: Final = 300
 """Weaker levels that need a search by `registers` are checked only up to this many transactions."""
 WEAKER_CAUSAL_MAX: Final = 2_000
@@ -150,7 +153,7 @@ class Transactions:
         if verdict.answer != "valid" or not (level.allows_phantoms and table.scans):
             return verdict
         # This checked only the rows that scans returned. Absent rows must still satisfy read committed.
-        committed = list_violated_levels(COMMITTED, level.order)[0]
+        committed = get_level(COMMITTED, level.order)
         with_absences = _IsolationCheck(self.info.name, header, table, committed, budget).reach_verdict()
         return verdict if with_absences.answer == "valid" else with_absences
 
@@ -497,9 +500,12 @@ class _IsolationCheck:
             if self.registers.results:
                 strongest = min(strongest, CAUSAL)  # with unique values, these need no search
         self.registers.budget = Budget(min(WEAKER_SEARCH_S, self.budget.left_s()), self.budget.now_ns)
-        orders = range(min(self.level.order, REAL_TIME if self.has_real_time else SESSION), -1, -1)
-        order = next(filter(self._prove_snapshot_isolation, orders), None)
-        satisfied = [] if order is None else list_violated_levels(SNAPSHOT, order)[:1]
+        satisfied = []
+        strictest_order = min(self.level.order, REAL_TIME if self.has_real_time else SESSION)
+        for order in reversed(range(strictest_order + 1)):
+            if self._prove_snapshot_isolation(order):
+                satisfied.append(get_level(SNAPSHOT, order))
+                break
         for strength in range(strongest + 1):
             self._check_variants(strength, satisfied, result)
 
@@ -538,6 +544,8 @@ class _IsolationCheck:
 
     def _is_too_costly(self, level: Level) -> bool:
         """Whether to skip a weaker level that was not requested."""
+        if len(self.table) > WEAKER_BLIND_MAX and level.strength > COMMITTED and not self.strong.knows_all_versions:
+            return True
         is_quadratic = level.strength == CAUSAL and level.order == NO_ORDER
         return self.budget.spent() or (is_quadratic and len(self.table) > WEAKER_CAUSAL_MAX)
 

@@ -51,7 +51,7 @@ from splitbrain.verdicts.hierarchy import (
     SESSION,
     SNAPSHOT,
     Level,
-    list_violated_levels,
+    get_level,
 )
 
 ATTEMPT_STEPS_PER_S: Final = 1_500_000
@@ -157,9 +157,9 @@ class RegisterCheck:
     def _list_stronger_levels(self, level: Level) -> list[Level]:
         """Return the levels that imply this one and are worth trying first."""
         orders = (REAL_TIME, SESSION) if self._has_real_time else (SESSION,)
-        candidates = [list_violated_levels(strength, order)[0] for order in orders for strength in (SERIAL, SNAPSHOT)]
+        candidates = [get_level(strength, order) for order in orders for strength in (SERIAL, SNAPSHOT)]
         if level.order == NO_ORDER and level.strength < SNAPSHOT:
-            candidates.append(list_violated_levels(level.strength, SESSION)[0])  # the same level with sessions
+            candidates.append(get_level(level.strength, SESSION))  # the same level with sessions
         return [other for other in candidates if other.implies(level) and not level.implies(other)]
 
     def _check_committed(self, level: Level) -> RegisterResult:

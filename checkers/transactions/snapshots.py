@@ -58,8 +58,10 @@ class SnapshotGraph:
         edges = graph.edges
         commits = self._first_commit + graph.rows
         is_rw = (edges.kind == RW) | (edges.kind == THROUGH)
-        sources = [graph.rows, edges.source + self._first_commit * ~is_rw]
-        targets = [commits, edges.target + self._first_commit * (is_rw & (edges.target < len(table)))]
+        # A hub has only one node, so an rw edge enters a commit only if its target is a transaction.
+        enters_commit = is_rw & (edges.target < len(table))
+        sources = [graph.rows, np.where(is_rw, edges.source, self._first_commit + edges.source)]
+        targets = [commits, np.where(enters_commit, self._first_commit + edges.target, edges.target)]
         began = table.invoke * TICKS_PER_EVENT
         times = [began, np.zeros(graph.hub_count, np.int64), began + 1]
         if order == SESSION:
@@ -100,13 +102,15 @@ class SnapshotGraph:
         is_scheduled = self._mark_starts_and_commits()
         for number, component in enumerate(components):
             nodes = component[is_scheduled[component]]
-            if len(set(keys_in[number])) == len(keys_in[number]):
+            has_one_writer_per_key = len(set(keys_in[number])) == len(keys_in[number])
+            if has_one_writer_per_key:
                 in_order = nodes[np.argsort(self._position[nodes])]
             else:
                 schedule = solve(self._list_members(nodes))
                 if schedule is None:
                     return None
                 in_order = schedule[:, 0] + self._first_commit * schedule[:, 1]
+                # A start or a commit outside the component keeps its place, before or after all of it.
                 in_order = in_order[np.isin(in_order, nodes)]
             order[np.sort(place[nodes])] = in_order
         is_commit, rows = np.divmod(order[is_scheduled[order]], self._first_commit)

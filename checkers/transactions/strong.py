@@ -35,7 +35,7 @@ from splitbrain.checkers.transactions.facts import Facts
 from splitbrain.checkers.transactions.snapshots import SnapshotGraph
 from splitbrain.checkers.transactions.solver import NoOrderProof, Polygraph, WriterPair
 from splitbrain.checkers.transactions.table import Ints
-from splitbrain.verdicts.hierarchy import REAL_TIME, SERIAL, SESSION, SNAPSHOT, Level, list_violated_levels
+from splitbrain.verdicts.hierarchy import REAL_TIME, SERIAL, SESSION, SNAPSHOT, Level, get_level
 
 NODES_MAX: Final = 12_000
 """The solver gets at most this many transactions, because it needs nodes² bits."""
@@ -163,7 +163,7 @@ class StrongCheck:
 
     def _find_schedule(self, order: int) -> StrongResult:
         """Schedule an acyclic graph of starts and commits. If the solver fails on a part of it, return that result."""
-        level = list_violated_levels(SNAPSHOT, order)[0]
+        level = get_level(SNAPSHOT, order)
         latest = StrongResult()
 
         def solve(rows: Ints) -> Ints | None:

@@ -34,6 +34,7 @@ from splitbrain.harness.analysis.loading import read_within
 from splitbrain.harness.analysis.options import CheckOptions
 from splitbrain.harness.analysis.results import build_history_result, build_unchecked_result
 from splitbrain.harness.health.activity import Activity, count_errors, find_most_common, write_reason
+from splitbrain.harness.health.corrupt_values import check_integrity
 from splitbrain.harness.health.statistics import Statistics, build_count_verdict
 from splitbrain.history import History
 from splitbrain.history.blocks import BlockReader, NeedsWholeFileError
@@ -66,10 +67,12 @@ class _Tally(NamedTuple):
     Attributes:
         events: The number of the clients' events, by function and type.
         last_ns: The time of the last event.
+        has_corruption: Whether an operation failed on a corrupt value.
     """
 
     events: Counter[tuple[str, str]]
     last_ns: int
+    has_corruption: bool
 
 
 def check_long_file(
@@ -137,6 +140,7 @@ def _divide(reader: BlockReader, parts: Parts, budget: Budget) -> _Tally:
     counts = Counter[tuple[str, str]]()
     last_ns = 0
     fault_bytes = 0
+    has_corruption = False
     origin_ns = 0 if reader.header.plan else None  # as in `History.with_relative_times`
     for events in reader.read_events():
         if origin_ns is None:
@@ -148,13 +152,12 @@ def _divide(reader: BlockReader, parts: Parts, budget: Budget) -> _Tally:
         fault_bytes += len(msgspec.json.encode(parts.fault_events[fault_count:]))
         if fault_bytes > reader.bytes_max:  # they stay in memory, since every part has them all
             raise NeedsWholeFileError("its fault events alone do not fit into --memory")
-        if any(op.error and op.reason is Reason.CORRUPT for op in events):
-            raise NeedsWholeFileError("an operation failed on a corrupt value, which no checker of keys reports")
+        has_corruption |= any(op.error and op.reason is Reason.CORRUPT for op in events)
         counts.update([(op.f, op.type) for op in events if op.process != NEMESIS])
         if events:
             last_ns = events[-1].time or 0
         budget.report(f"{parts.event_count:,} events are divided by key")
-    return _Tally(events=counts, last_ns=last_ns)
+    return _Tally(events=counts, last_ns=last_ns, has_corruption=has_corruption)
 
 
 def _check_parts(
@@ -187,6 +190,12 @@ def _check_parts(
             part_results += results.values()
         else:
             verdicts.append(build_unknown_verdict(checker.info, needs_whole_history))
+    if tally.has_corruption and excerpt is None:  # the report has room for the operations of one violation
+        for number in parts.list_numbers():
+            excerpt = parts.read(number).load()
+            if corruption := check_integrity(excerpt):
+                verdicts.append(corruption)
+                break
     if is_run:
         verdicts.append(build_unknown_verdict(_RUN_EVIDENCE, needs_whole_history))
     verdicts.append(with_checker_info(build_count_verdict(tally.events), Statistics.info))

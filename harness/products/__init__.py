@@ -5,7 +5,7 @@ from __future__ import annotations
 from splitbrain.guarantees.table import AllowedViolation, GuaranteeTable, stale_reads
 from splitbrain.harness.clients.http import JsonStream, open_http, request_json
 from splitbrain.harness.products.faults import failover_fault, product_fault
-from splitbrain.harness.products.key_value import KeyValue, Pauses, Refused, parse_value
+from splitbrain.harness.products.key_value import CorruptValueError, KeyValue, Pauses, Refused, parse_value
 from splitbrain.harness.products.membership import Elastic
 from splitbrain.harness.products.recipes import apt, conda, go_module, maven, wheel
 from splitbrain.harness.products.sql import Sql
@@ -23,6 +23,7 @@ __all__ = [
     "LARGE_VALUE",
     "AllowedViolation",
     "Condition",
+    "CorruptValueError",
     "Digest",
     "Elastic",
     "GuaranteeTable",

@@ -429,6 +429,10 @@ def run_micro_ops(micro_ops: list[Any], values: dict[str, Any]) -> tuple[list[An
     return results, changed
 
 
+def _decode(text: str | None) -> Any:
+    return None if text is None else json.loads(text, parse_constant=int)  # `int` rejects NaN and Infinity
+
+
 def parse_value(key: Any, text: str | None, expected: Any = object) -> Any:
     """Parse the stored text of a key. A missing key has the value None.
 
@@ -436,8 +440,8 @@ def parse_value(key: Any, text: str | None, expected: Any = object) -> Any:
         CorruptValueError: The text is not JSON, or its value is neither null nor of the `expected` type.
     """
     with suppress(ValueError):
-        value = None if text is None else json.loads(text)
-        if value is None or isinstance(value, expected):
+        value = _decode(text)
+        if value is None or expected is object or (isinstance(value, expected) and not isinstance(value, bool)):
             return value
     raise CorruptValueError(f"{key} holds {text!r:.60}")
 
@@ -445,6 +449,6 @@ def parse_value(key: Any, text: str | None, expected: Any = object) -> Any:
 def parse_or_describe(text: str | None) -> Any:
     """Parse a read's text. Corrupt text becomes a value that was never written, which checkers report."""
     try:
-        return None if text is None else json.loads(text)
+        return _decode(text)
     except ValueError:
         return f"{DAMAGED}{text!r:.24}"

@@ -337,7 +337,7 @@ def _scan(connection: Any, f: str, query: Sequence[Any]) -> Any:
     try:
         return connection.execute(READ_MATCHING[query[0]], query[1:]).fetchall()
     except Exception as error:
-        if _sqlstate(error) == NOT_A_NUMBER:  # a text begins like a number, and is none
+        if _sqlstate(error) == NOT_A_NUMBER:  # a text starts like a number but does not parse
             raise CorruptValueError(describe(error)) from error
         raise
 

@@ -56,6 +56,7 @@ ADD_ENDS: Final = "a duration is not read, so rewrite the file with the start an
 _TYPES: Final = {"invoke": "invoke", "ok": "ok", "fail": "fail", "info": "info", "unknown": "info"}
 """The type for each word that `--names` may give to a value of the field `type`."""
 _LISTED_MAX: Final = 6
+_VALUES_MAX: Final = 1_000_000
 
 # Names are compared in lower case and without separators: `ClientId` and `client_id` are both "clientid".
 _USUAL_IN_EVENTS: Final = {
@@ -375,6 +376,9 @@ class _Recurrence:
 
     def add(self, values: list[int | str], list_role: Callable[[str], list[Any]]) -> bool:
         """Add the values of more requests, and return the answer so far. `list_role` lists another of their fields."""
+        if len(self._values) > _VALUES_MAX:  # probably request ids, which must not fill the memory
+            self._count -= len(self._values)
+            self._values.clear()
         self._count += len(values)
         self._values.update(values)
         for role, first_values in list(self._fixed_by.items()):
@@ -655,7 +659,7 @@ class HarmlessFields:
         return not names or self._review(objects, names)
 
     def _is_routine(self, lines: bytes) -> bool:
-        """Whether the lines need no review. With keys and times, only a session or a result is told by its values."""
+        """Whether the lines need no review. With keys and times, only the values of sessions and results matter."""
         names = frozenset(name for name in self._ignored if "." not in name and not _needs_values(name))
         if not (names and self._evidence.has_keys and self._evidence.has_both_events):
             return False

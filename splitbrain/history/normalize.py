@@ -252,7 +252,9 @@ def may_be_counts(operations: Sequence[tuple[Any, Any, Any]]) -> bool:
     numbered = [(f, repr(key), value) for f, key, value in operations if type(value) is int]
     are_reachable = all(value <= attempts[key] for _, key, value in numbered)
     values = [(key, value) for f, key, value in numbered if f == "increment"]
-    return are_reachable and len(set(values)) == len(values) and any(value > 1 for _, value in values)
+    are_distinct = len(set(values)) == len(values)
+    has_reads = len(numbered) > len(values)  # without them, only repeated counts would show a lost update
+    return are_reachable and (are_distinct or not has_reads) and any(value > 1 for _, value in values)
 
 
 # ── invocations and processes ────────────────────────────────────────────────────────────────────────────────────────

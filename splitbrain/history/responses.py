@@ -39,7 +39,7 @@ class ResponseCheck:
         self._issues_ids = header.workload == "ids"
 
     def sanitize(self, invocation: Op, op: Op) -> Op:
-        """Return a client's completion `op`, or an `info` instead if it does not fit the invocation."""
+        """Return a client's completion `op`, or if it does not fit: `fail` for a corrupt value, else `info`."""
         try:
             problem = self._describe_misfit(invocation, op)
             if problem:  # check the response again as it will be recorded, where a tuple is a list

@@ -2,7 +2,7 @@
 
 In EDN, keys are written as `[key value]`, as in Jepsen's independent tests. EDN has no header. If the operations alone
 would be checked differently, the first line is a comment with the header, which other tools skip. Reading an export
-back gives the same operations and the same verdict, with any options. So the copy of another tool's history remains
+back gives the same operations and the same verdict. The copy of another tool's history remains
 foreign where possible: `--fail-cas` and `--model` apply differently to our own.
 
 Limitations: strings are written as EDN strings, except for `:type`, `:f`, `:nemesis` and the functions of

@@ -145,6 +145,11 @@ def describe_unknown(name: str) -> str:
     return f"there is no isolation level {name!r}; choose one of {', '.join(_CHECKED)}"
 
 
+def get_level(strength: int, order: int) -> Level:
+    """Return the weakest level that has at least this strength and this order."""
+    return list_violated_levels(strength, order)[0]
+
+
 def list_violated_levels(strength: int, order: int) -> list[Level]:
     """List the levels that an anomaly violates, given the weakest strength and order that rule it out."""
     return [level for level in LEVELS if level.strength >= strength and level.order >= order]

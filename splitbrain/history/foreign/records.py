@@ -373,6 +373,8 @@ def _find_result(record: Record, f: str) -> Record:
         return {"value": record["output"]}
     if f == "increment":  # without an input, the value is the amount
         return {"value": record.get("value") if "input" in record else None}
+    if f in ("contains", "read-at") and "input" not in record:  # the value is the argument
+        return {}
     # An argument may stand in for the result only if nobody checks that result.
     steps = list_micro_ops(reshape_micro_ops(record.get("input")))
     if f in _WITH_RESULTS or any(step[0] in READING_MICRO_OPS for step in steps):

@@ -39,7 +39,10 @@ _ACCOUNT_FIELDS: Final = {
 def translate(events: list[WrittenEvent], functions: Set[str], model: str) -> list[WrittenEvent]:
     """Reshape the values of a bank or of transactions. Other histories are returned unchanged."""
     if model == "bank" or (not model and "transfer" in functions):
-        return [replace(event, value=reshape_balances(event.value)) if event.f == "read" else event for event in events]
+        return [
+            replace(event, value=reshape_balances(event.value)) if (event.f, event.type) == ("read", "ok") else event
+            for event in events
+        ]
     may_be_transactions = model in ("", "multi-register") or MODELS.get(model) is MODELS["transactions"]
     if may_be_transactions and functions <= {"txn", ""} and _has_other_micro_ops(events, model):
         return name_transactions(
@@ -59,7 +62,7 @@ def reshape_balances(value: Any) -> Any:
     """Turn a list of balances, or of accounts with their balances, into an object."""
     if not isinstance(value, list):
         return value
-    if not any(isinstance(item, list | dict) for item in value):
+    if all(item is None or type(item) in (int, float) for item in value):
         return {str(account): balance for account, balance in enumerate(value)}
     pairs = [_to_list(item, _ACCOUNT_FIELDS) for item in value]
     balances = {str(pair[0]): pair[1] for pair in pairs if is_pair(pair)}

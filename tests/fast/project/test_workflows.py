@@ -128,7 +128,7 @@ def test_the_nightly_summary_waits_for_every_job_and_each_names_its_exit_codes()
     """test_ci_kit.py runs the actions' scripts."""
     others = read_jobs(ROOT / ".github" / "workflows" / "nightly.yml")
     del others["products"], others["torture"]  # these run tests, and leave no runs to summarize
-    del others["bugs"]  # it prints its own table
+    del others["bugs"], others["mutants"]  # they print their own tables
     assert others.pop("summary")["needs"] == list(others)
     for job in others.values():
         [step] = [step for step in job["steps"] if step.get("uses") == "./.github/actions/run"]

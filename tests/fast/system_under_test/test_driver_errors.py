@@ -95,7 +95,17 @@ def test_mysql_login(error: int, outcome: str, monkeypatch: pytest.MonkeyPatch) 
 
 @list_cases(
     {
-        "fail": "READONLY LOADING CLUSTERDOWN TRYAGAIN MASTERDOWN NOREPLICAS MISCONF OOM NOPERM".split(),  # noqa: SIM905
+        "fail": [
+            "READONLY",
+            "LOADING",
+            "CLUSTERDOWN",
+            "TRYAGAIN",
+            "MASTERDOWN",
+            "NOREPLICAS",
+            "MISCONF",
+            "OOM",
+            "NOPERM",
+        ],
         "fail corrupt-value": ["WRONGTYPE"],
         "info": ["ERR", "UNBLOCKED", "BUSY", redis.TimeoutError(), redis.ConnectionError("OOM killed"), *UNKNOWN],
     }

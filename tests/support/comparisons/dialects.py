@@ -172,6 +172,8 @@ DIALECTS = {
     "counts": Dialect(lambda n, seen: counter(n, {"input": 1, "output": 1}, {"input": 1, "value": seen}, 2), COUNTER),
     "completed amounts": Dialect(completed_increments(1, 1), COUNTER),
     "amounts or counts": Dialect(completed_increments(1, 2), COUNTER, outcomes=REJECTED),
+    "repeated counts": Dialect(lambda n, _: completed_increments(1, 2, 2)(n, 2)[:-1], COUNTER, outcomes=REJECTED),
+    "names as balances": Dialect(bank(lambda _: ["a", "b"]), outcomes=REJECTED),
     "no result": Dialect(lambda n, _: records(n, {"op": "txn", "input": [["r", n, None]]}), outcomes=REJECTED),
     "broadcast": Dialect(broadcast),
     "kafka": Dialect(kafka),

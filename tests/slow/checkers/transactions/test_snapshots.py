@@ -148,3 +148,9 @@ def test_write_skews_hide_no_worse_anomaly(weakest, level):
     write = HIDDEN[weakest][0][0][0]
     events = add_concurrent(run_on_snapshots(Random(1), 200, write), HIDDEN[weakest])
     assert check(events, level).summary.startswith(f"Weakest level violated: {weakest}.")
+
+
+@pytest.mark.usefixtures("low_limits")
+def test_blind_writes_among_lists_are_refuted_in_a_window():
+    events = add_concurrent(run_on_snapshots(Random(1), 200, "append"), HIDDEN["read-atomic"])
+    assert "txn-proof" in {anomaly.rule for anomaly in check(events, "snapshot-isolation").anomalies}
