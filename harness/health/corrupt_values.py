@@ -40,10 +40,16 @@ def check_integrity(history: History) -> Verdict | None:
     anomaly = Anomaly(
         name=GARBAGE_READ.name,
         guarantee=INFO.name,
-        sentence=f"The {first.f} of {process_name(first.process)} read a corrupt value: {strip_code(first.error)}.",
+        sentence=f"{process_name(first.process)} read a corrupt value: {strip_code(first.error)}.",
         key=first.key,
         ops=(invocation,),
         decisive_op=invocation,
     )
-    summary = f"{format_count(len(rows), 'operation')} read a corrupt value."
-    return with_checker_info(Verdict(checker=INFO.name, answer="invalid", summary=summary, anomalies=(anomaly,)), INFO)
+    verdict = Verdict(
+        checker=INFO.name,
+        answer="invalid",
+        summary=f"{format_count(len(rows), 'operation')} read a corrupt value.",
+        anomalies=(anomaly,),
+        counts={"anomalies": len(rows)},
+    )
+    return with_checker_info(verdict, INFO)

@@ -352,7 +352,10 @@ def _describe_micro_ops(call: ClientCall, keys: Collection[Any]) -> str:
     shown = relevant or micro_ops[:MICRO_OPS_MAX]
     if len(shown) > RELEVANT_MICRO_OPS_MAX:
         shown = _keep_first_and_last(shown)
-    phrases = [describe_micro_op(micro_op) for micro_op in shown]
+    phrases = []
+    for f, key, value in shown:
+        is_unknown = f in KEY_READS and value is None and not has_results
+        phrases.append(f"reads {format_key(key)}" if is_unknown else describe_micro_op([f, key, value]))
     if len(shown) < len(relevant or micro_ops):
         return f"{' and '.join(phrases)}, and {len(raw_micro_ops) - len(shown)} more"
     return join_words(phrases) if phrases else ""
