@@ -50,6 +50,6 @@ def check_integrity(history: History) -> Verdict | None:
         answer="invalid",
         summary=f"{format_count(len(rows), 'operation')} read a corrupt value.",
         anomalies=(anomaly,),
-        counts={"anomalies": len(rows)},
+        unlisted={GARBAGE_READ.name: tuple(operations.invoke[rows[1:]].tolist())},
     )
     return with_checker_info(verdict, INFO)
