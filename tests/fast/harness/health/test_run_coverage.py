@@ -9,7 +9,7 @@ from splitbrain.harness.health.activity import Coverage, find_most_common
 from splitbrain.harness.health.recorded_run import RecordedRun
 from splitbrain.harness.health.requirements import SUCCESSES_MIN, check_requirements
 from splitbrain.harness.runs.monitors.cpu_load import CpuLoadMonitor
-from splitbrain.history.op import CPU_LOAD, FINAL_READS, INTERRUPTED, LEADER_SEEN, NEMESIS
+from splitbrain.history.op import CPU_LOAD, DERIVED_CONDITIONS, FINAL_READS, INTERRUPTED, LEADER_SEEN, NEMESIS
 from splitbrain.plan import Plan
 from splitbrain.plan.script import PlannedFault, Trigger
 from splitbrain.verdicts.result import MOSTLY_UNAVAILABLE
@@ -551,3 +551,28 @@ def test_a_long_error_keeps_its_cause() -> None:
     [common] = find_most_common(Counter([error]))
     assert common.error.startswith("OperationalError")
     assert common.error.endswith("too many clients already")
+
+
+@pytest.mark.parametrize(
+    ("is_read", "only_lacks_fields", "is_in_fault", "successes", "is_tested"),
+    [
+        (False, True, False, 27, True),
+        (False, True, False, 26, False),  # more than a tenth is rejected
+        (True, False, True, 27, True),
+        (True, True, True, 27, False),
+        (True, False, False, 27, False),
+    ],
+)
+def test_a_derived_condition_may_reject_only_a_few_responses_that_hide_nothing(
+    is_read, only_lacks_fields, is_in_fault, successes, is_tested
+):
+    script = Script()
+    script.event(NEMESIS, "info", DERIVED_CONDITIONS, {"other": "ok", "this": "ok"})
+    script.fault("start")
+    if not is_in_fault:
+        script.fault("stop")
+    rejection = {"request": "this", "clauses": ["ok"], "is_read": is_read, "only_lacks_fields": only_lacks_fields}
+    for process, unmet in enumerate([None] * successes + [rejection] * 3):
+        script.event(process, "invoke", "write", 1)
+        script.event(process, "info" if unmet else "ok", "write", 1, exchange_status=200, unmet=unmet)
+    assert bool(describe_gaps("operations", script)) != is_tested

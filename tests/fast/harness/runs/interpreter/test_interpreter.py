@@ -2,6 +2,7 @@
 
 import asyncio
 from collections import Counter
+from itertools import product
 
 import pytest
 
@@ -47,7 +48,7 @@ class FakeClient:
 class Harness:
     """An interpreter with its recorder, on the loop that runs now."""
 
-    def __init__(self, path, behave, concurrency=3, op_timeout_s=5.0, nemesis_=None):
+    def __init__(self, path, behave, concurrency=3, op_timeout_s=5.0, nemesis_=None, **settings):
         self.lifecycle = []
         self.opened = []
         self.recorder = Recorder(path / "history.jsonl", Header(splitbrain=1), idle_time.now_ns)
@@ -63,6 +64,7 @@ class Harness:
             nemesis=nemesis_,
             random=Streams(3).stream("generator"),
             op_timeout_s=op_timeout_s,
+            **settings,
         )
 
     async def run(self, *generators, stop=None):
@@ -379,3 +381,23 @@ def test_lines_are_on_disk_while_the_run_is_idle(tmp_path):
         return on_disk
 
     assert idle_time.run(main()) == 3
+
+
+@pytest.mark.parametrize("keeps_sessions", [False, True])
+def test_a_session_continues_until_its_client_is_replaced(tmp_path, keeps_sessions):
+    async def behave(op):
+        if op.key == "hang":
+            await asyncio.Event().wait()
+        return op.ok() if op.key == "ok" else getattr(op, op.key)("lost")
+
+    endings = [ending for three in product(("ok", "fail", "info", "hang"), repeat=3) for ending in three]
+    reads = [Op(f="read", key=ending) for ending in endings]
+    _, events = run_interpreter(
+        tmp_path, behave, *reads, concurrency=1, op_timeout_s=0.001, keeps_sessions=keeps_sessions
+    )
+    process = session = 0
+    for ending, op in zip(endings, events[::2], strict=True):
+        assert (op.process, op.process if op.session is None else op.session) == (process, session)
+        process += ending in ("info", "hang")
+        if ending == "hang" or not keeps_sessions:
+            session = process
