@@ -1,14 +1,18 @@
-"""Which attempts at the shards of a campaign count, and what their exit codes mean for the summary."""
+"""Which attempts at the shards of a campaign count, what their exit codes mean, and which files a run needs."""
 
 from datetime import UTC, datetime
 from itertools import product
 from pathlib import Path
 
+import msgspec
 import pytest
 
 from splitbrain.archive.completeness import NightlyEvidence, find_problems
+from splitbrain.archive.index import RECORD
 from splitbrain.archive.jobs import Job
 from splitbrain.archive.manifests import Manifest
+from splitbrain.archive.record import Record, RunConfiguration
+from tests.support.synthetic_runs import result_of, stale_history, write_run
 
 
 def shards(stores, **fields):
@@ -71,3 +75,29 @@ def test_every_shard_must_finish():
 )
 def test_the_summary_keeps_each_exit_code_that_it_does_not_recompute(attempts, options, codes):
     assert list_codes(attempts, **options) == codes
+
+
+@pytest.mark.parametrize(
+    ("fields", "removed", "is_intact"),
+    [
+        ({}, [], True),
+        *[({}, [name], False) for name in (RECORD, "plan.json", "verdict.json", "history.jsonl")],
+        ({"operations": 0}, ["history.jsonl"], True),
+        ({"page": ""}, ["plan.json", "verdict.json", "history.jsonl"], True),  # as after --keep
+        ({"page": ""}, ["verdict.json"], False),
+        *[({"page": "", "outcome": each}, ["plan.json"], False) for each in ("violation", "harness", "infrastructure")],
+        ({"outcome": "untested"}, [], False),
+        ({"failed_runs": 1}, [], False),
+        ({"nightly": "2026-01-01"}, [], False),  # it needs a manifest
+        ({"kind": "hunt", "page": "plan.json#top"}, ["verdict.json"], True),
+        *[({"kind": "hunt", "page": page}, [], False) for page in ("missing.html", "../run/plan.json")],
+    ],
+)
+def test_the_files_of_a_run_must_support_its_record(tmp_path, fields, removed, is_intact):
+    usual = {"run": "run", "at": "2026-01-01T00:00:00+00:00", "outcome": "valid", "operations": 1}
+    record = Record(configuration=RunConfiguration("store", "register", "sim"), **usual | fields)
+    run = write_run(tmp_path / "run", stale_history(), result_of(stale_history()))
+    run.write(RECORD, msgspec.json.encode(record))
+    for name in removed:
+        (run.path / name).unlink()
+    assert bool(find_problems(NightlyEvidence([Job(tmp_path, [record])]))) != is_intact
