@@ -81,6 +81,7 @@ class CounterClaim:
         if rule in ("counter-few", "counter-excess"):
             return self._has_wrong_difference(rule)
         if rule in ("counter-range", "counter-bounds"):
+            self._count_of(self.decisive_op)  # raises if it returned none
             return find_out_of_bounds(self._adds, [self.decisive_op], self.initial) is not None
         if rule == "counter-step":
             return self._is_between_steps()

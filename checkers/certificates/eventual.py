@@ -55,6 +55,12 @@ class _ReplicatedObject:
         self.initial = initial = history.header.initial
         self.adds = select(ops, "add", "increment")
         self.reads = select(ops, "read", kinds=["ok"])
+        if history.header.model:
+            self.may_be_counter = "counter" in history.header.model
+            self.may_be_set = not self.may_be_counter
+        else:
+            self.may_be_counter = True  # the reads of another key may show that
+            self.may_be_set = not any(isinstance(read.result, int | float) for read in self.reads)
         attempts = select(ops, "read", kinds=["ok", "info", "fail"])
         late = {op: history.events[op.invoke].node for op in attempts if op.invoke > mark}
         repeated = set()
@@ -79,6 +85,8 @@ class _ReplicatedObject:
                 self.certain_after[element] = min(read.response, self.certain_after[element])
 
     def check_valid(self, is_counter: bool) -> str:
+        if not (self.may_be_counter if is_counter else self.may_be_set):
+            return "the certificate is about another data type."
         if self.has_silent_node:
             return "a node did not respond when its final read was retried."
         for add in self.adds:
@@ -109,9 +117,9 @@ class _ReplicatedObject:
     def _violates_rule(self, read: Operation, anomaly: Anomaly) -> bool:
         match anomaly.rule:
             case "eventual:missing":
-                return json_of(anomaly.certificate["element"]) in self._find_missing(read)
+                return self.may_be_set and json_of(anomaly.certificate["element"]) in self._find_missing(read)
             case "eventual:sum":
-                return read in self.final_reads and not self._is_sum(read)
+                return self.may_be_counter and read in self.final_reads and not self._is_sum(read)
             case "eventual:invented":
                 return json_of(anomaly.certificate["element"]) in self._find_unexpected(read)
         return False

@@ -212,7 +212,7 @@ def _check_anomaly(
     if anomaly.decisive_op is None or anomaly.decisive_op not in anomaly.ops or not are_on_key:
         return "the operations that it shows are not all on one key."
     if anomaly.rule == "no-order":
-        object_ops = next(ops for ops in objects.values() if anomaly.decisive_op in ops)
+        object_ops = next((ops for ops in objects.values() if anomaly.decisive_op in ops), {})
         return _check_no_order(spec, header, object_ops, anomaly)
 
     certificate = anomaly.certificate
@@ -312,8 +312,9 @@ def _unchanged(state: Any) -> Any:
 def _is_linearizable_on_values(claim: _ObjectClaim) -> bool:
     """Whether the anomaly's operations, and all others on the same values, are linearizable."""
     header = claim.header
-    if claim.rule == "mutex-run" or claim.decisive_op.error == "held":
-        kept = list(claim.ops.values())  # any client may have held the lock
+    found_held = any(op.error == "held" for op in (claim.decisive_op, *claim.listed))
+    if claim.spec.name in ("mutex", "counter") or claim.rule == "mutex-run" or found_held:
+        kept = list(claim.ops.values())  # any client may have held the lock, or changed the count
     else:
         values = _find_values(claim)
         kept = _keep_only(values, claim)

@@ -231,8 +231,11 @@ class _WrongRead:
         return False
 
     def is_from_future(self) -> bool:
-        """The transaction read a value that it wrote only afterwards."""
-        return not self.seen.isdisjoint(self.txn.wrote.get(self.key, ()))
+        """The transaction read a value that it wrote only afterwards, and that has no other source."""
+        own = self.seen.intersection(self.txn.wrote.get(self.key, ()))
+        if self.key not in self.facts.lists:
+            own.discard(self.facts.initial[self.key])
+        return any(all(writer is self.txn for writer in self._writers(element)) for element in own)
 
     def lacks_start(self) -> bool:
         """A list lacks its initial elements."""
