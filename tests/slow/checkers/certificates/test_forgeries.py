@@ -1,197 +1,176 @@
-"""A verifier refutes every certificate whose claim brute force contradicts.
+"""A verifier confirms every true certificate, and refutes every one whose claim brute force contradicts.
 
-A random certificate is refuted for trivial reasons. So the forgeries here are almost right: each is the true
-certificate of a history that differs in one completion, and has the opposite verdict.
+A random certificate is refuted for trivial reasons. So the forgeries here are almost right: each starts from the true
+certificate of a history that differs in one operation, or of another level, and has the opposite verdict.
 """
 
 from __future__ import annotations
 
-import copy
 import itertools
-from collections.abc import Callable
+from collections import Counter
+from collections.abc import Iterator
 from contextlib import suppress
-from functools import partial
 from random import Random
-from typing import Any, NamedTuple
+from typing import Any
 
+import msgspec
 import pytest
 from msgspec.structs import replace
 
 from splitbrain.checkers.certificates import GaveUpError
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.checkers.eventual.checker import Eventual
-from splitbrain.checkers.linearizability import Linearizability
-from splitbrain.checkers.sessions import Causal, CausalConvergent, Definition, Sequential, Sessions
+from splitbrain.checkers.datatypes.jobs import FRESH, Jobs
 from splitbrain.checkers.transactions import Transactions
 from splitbrain.history import Header, History
-from splitbrain.history.functions import is_read_only
-from splitbrain.history.op import NEMESIS, Op
-from splitbrain.history.responses import ResponseCheck
-from splitbrain.randomness import streams
-from splitbrain.verdicts.verdict import Verdict
-from tests.support.comparisons import delivery, sessions
-from tests.support.comparisons.registers import KINDS as REGISTERS
+from splitbrain.history.op import FINAL_READS, NEMESIS, Op
+from splitbrain.verdicts.verdict import Anomaly, Verdict
 from tests.support.oracle import (
-    broker,
-    eventual,
-    guarantees,
-    random_invariants,
-    random_objects,
-    random_registers,
-    random_structures,
     random_transactions,
-    registers,
-    repeated_values,
-    session_models,
-    store,
     transactions,
 )
-from tests.support.oracle.corrupt_certificates import places
-from tests.support.oracle.lagging_store import WORKLOADS
-from tests.support.oracle.linearizability import linearizable
-from tests.support.oracle.replicas import Sessions as Replicas
+from tests.support.oracle.forgeries import FILLER, Forger, add_fillers, edit_history
+from tests.support.oracle.small_cases import MAKERS, Case
 from tests.support.oracle.verification import verify
 
-EDITS = 8
-FILLER = Op(process=NEMESIS, type="info", f="note")
+EDITS = 120
+"""For the first certificate of a form. Later ones get fewer, so that rare rules get about as many as common ones."""
+FORGERIES = 6
+SEEDS = pytest.mark.parametrize("seeds", [range(82), pytest.param(range(100, 250), marks=pytest.mark.extended)])
 
 
-class Case(NamedTuple):
-    """A small history, its checker, and the brute-force oracle, which takes events."""
-
-    checker: Any
-    header: Header
-    events: list[Op]
-    holds: Callable[[list[Op]], bool | None]
+@pytest.fixture(autouse=True)
+def short_relaxed_pass(monkeypatch: pytest.MonkeyPatch) -> None:
+    """It repeats an indeterminate enqueue up to its limit, which is slow. The exact pass follows anyway."""
+    monkeypatch.setattr("splitbrain.checkers.certificates.orders.RELAXED_CONFIGURATIONS_MAX", 30)
 
 
-def make_register(seed: int) -> Case:
-    model, fail_cas, initial = REGISTERS[seed % len(REGISTERS)]
-    random = streams.Random(seed)
-    events = registers.random_events(random, registers.random_shape(random, model != "register", fail_cas), initial)
-    header = Header(1, model, initial, fail_cas)
-    return Case(Linearizability(), header, events, lambda events: linearizable(events, initial, fail_cas))
-
-
-def make_object(seed: int) -> Case:
-    model, (checker, fake, holds, length, _) = Random(seed).choice(list(random_objects.CASES.items()))
-    maker = random_objects.Maker(seed)
-    return Case(checker, Header(1, model.split()[0]), maker.part(fake(), length - 1), holds)
-
-
-def make_invariant(seed: int) -> Case:
-    kind = Random(seed).choice(list(random_invariants.KINDS.values()))
-    return Case(kind.checker, Header(), random_structures.made(seed, kind.fake()), kind.holds)
-
-
-def make_eventual(seed: int) -> Case:
-    is_counter = seed % 2 == 0
-    header = Header(model="eventual-counter" if is_counter else "eventual-set")
-    holds = partial(eventual.is_eventually_consistent, is_counter=is_counter)
-    return Case(Eventual(), header, eventual.make_history(seed, is_counter=is_counter), holds)
-
-
-def make_order(seed: int) -> Case:
-    checker, holds = [
-        (Sequential(), guarantees.sequential),
-        (Causal(), partial(guarantees.causal, convergent=False)),
-        (CausalConvergent(), partial(guarantees.causal, convergent=True)),
-    ][seed % 3]
-    return Case(checker, Header(1, "register"), Replicas(seed).history(most=8, keys=2, versions="none"), holds)
-
-
-def make_session(seed: int) -> Case:
-    random = Random(seed)
-    history = sessions.record_small_history(random.choice(list(WORKLOADS)), random)
-    asked, order = random.choice(guarantees.SUBSETS), random.choice(sessions.ORDERS)
-    header = history.header
-    holds = partial(session_models.holds, header.model, asked=asked, order=order, timed=not header.order)
-    return Case(Sessions(asked, Definition(order)), header, history.events, holds)
-
-
-def make_transactions(seed: int) -> Case:
-    events, lists = random_transactions.made(seed)
-    level = Random(seed).choice(list(transactions.CHECKS))
-    header = Header(1, "transactions")
-    return Case(Transactions(level), header, events, lambda events: transactions.holds(events, level, lists))
-
-
-def make_repeated_values(seed: int) -> Case:
-    level = Random(seed).choice(repeated_values.LEVELS)
-    events = random_registers.made(seed, ranges=seed % 2 == 0)
-    header = Header(1, "transactions")
-    return Case(Transactions(level), header, events, lambda events: repeated_values.holds(events, level, None))
-
-
-def make_log(seed: int) -> Case:
-    system, checker = delivery.MODELS["kafka"]
-    events = system(seed, seed % 2 / 20).events()
-    return Case(checker, Header(model="kafka"), events, lambda events: broker.has_execution(events, ""))
-
-
-def make_watch(seed: int) -> Case:
-    system, checker = delivery.MODELS["watch"]
-    events = system(seed, seed % 2 / 20, reads_old_revisions=seed % 3 == 0).events()
-    return Case(checker, Header(model="watch"), events, store.has_execution)
-
-
-MAKERS = [
-    make_register,
-    make_object,
-    make_invariant,
-    make_eventual,
-    make_order,
-    make_session,
-    make_transactions,
-    make_repeated_values,
-    make_log,
-    make_watch,
-]
-
-
-@pytest.mark.parametrize("make", MAKERS)
-@pytest.mark.parametrize("seeds", [range(100), pytest.param(range(100, 500), marks=pytest.mark.extended)])
-def test_a_certificate_is_refuted_on_a_similar_history_with_the_opposite_verdict(make: Any, seeds: range) -> None:
+@pytest.mark.parametrize("name", MAKERS)
+@SEEDS
+def test_a_certificate_is_refuted_on_a_similar_history_with_the_opposite_verdict(name: str, seeds: range) -> None:
+    forger = Forger()
+    forms: Counter[Any] = Counter()
     pairs = 0
     for seed in seeds:
         random = Random(seed)
-        case = make(seed)
-        # The fillers let a completion move, while certificates still name each operation by the same index.
-        events = [event for op in case.events for event in (op, FILLER)]
-        truth = decide(case, events)
-        for _ in range(EDITS):
-            edited = edit_completion(random, case.header, events)
-            if edited != events and {truth, decide(case, edited)} == {True, False}:
-                valid, invalid = (events, edited) if truth else (edited, events)
-                pairs += exchange_certificates(case, valid, invalid, seed)
+        case = MAKERS[name](seed)
+        events = add_fillers(case.events)
+        for _ in range(2):  # to the opposite verdict, and back
+            opposites = []
+            for claim in prove(case, events):
+                forger.learn(claim)
+                form = describe_form(claim)
+                forms[form] += 1
+                for edited in find_opposites(random, case, events, claim, max(3, EDITS // forms[form])):
+                    opposites.append(edited)
+                    history = build_history(case, edited)
+                    for forgery in (claim, *(forger.forge(random, claim, history) for _ in range(FORGERIES))):
+                        assert not is_confirmed(case, history, forgery), describe(seed, history, forgery)
+            if not opposites:
+                break
+            pairs += len(opposites)
+            events = random.choice(opposites)
     assert pairs > len(seeds) / 10
 
 
+@SEEDS
+def test_a_certificate_is_refuted_at_an_isolation_level_with_the_opposite_verdict(seeds: range) -> None:
+    pairs = 0
+    for seed in range(2 * seeds.start, 2 * seeds.stop):
+        events, lists = random_transactions.made(seed)
+        if transactions.holds(events, "strict-serializable", lists):
+            continue
+        truths = {level: transactions.holds(events, level, lists) for level in transactions.CHECKS}
+        history = History(Header(1, "transactions"), events)
+        for level in Random(seed).sample(list(truths), 3):
+            claims = list_claims(Transactions(level).check(history, Budget(60)))
+            for claim, other in itertools.product(claims, truths):
+                if truths[other] != truths[level]:
+                    pairs += 1
+                    for proven in (level, other):
+                        assert verify(history, relabel(claim, other, proven)), (seed, level, other)
+    assert pairs > len(seeds)
+
+
+def relabel(claim: Verdict, claimed: str, proven: str) -> Verdict:
+    """Change the level that a verdict claims, and the one that its certificate names."""
+    if claim.answer == "valid":
+        return replace(
+            claim, parts=(), guarantees={claimed: "valid"}, certificate=claim.certificate | {"level": proven}
+        )
+    [anomaly] = claim.anomalies
+    forged = replace(anomaly, guarantee=claimed, certificate=anomaly.certificate | {"level": proven})
+    return replace(claim, anomalies=(forged,))
+
+
+@pytest.mark.parametrize("at_most_once", [False, True])
+def test_exactly_the_true_claims_about_jobs_are_confirmed(at_most_once: bool) -> None:
+    checker = Jobs(redelivery_s=10, stuck_s=5, at_most_once=at_most_once)
+    lists = ([1], [1, 2], [1, 2, 2], [1, 2, 3], [1, 2, 4])
+    for done, quiet_s, probes_done, wait_s in itertools.product(lists, (9, 10), ([], [9]), (2, 3, 4, 5)):
+        probe_s = 3 + quiet_s
+        events = [
+            *run_at(1, "add", "a", 1),
+            *run_at(1, "add", "a", 2),
+            *run_at(1, "add", "a", 3, "fail"),
+            Op(time=2 * 10**9, process=NEMESIS, type="info", f=FINAL_READS),
+            *run_at(3, "read", "a", [1]),
+            *run_at(probe_s, "add", FRESH, 9),
+            *run_at(probe_s, "read", FRESH, probes_done),
+            *run_at(probe_s + wait_s, "read", FRESH, probes_done),
+            *run_at(probe_s + wait_s, "read", "a", done),
+            *run_at(30, "add", "a", 4, "info"),
+        ]
+        history = History(Header(1, "set"), number(events))
+        last_read = len(events) - 4
+        is_overdue = 2 not in done and quiet_s >= 10
+        truths = {
+            ("lost", 2): is_overdue and probes_done and wait_s >= 3,
+            ("stuck", 2): is_overdue and not probes_done and wait_s >= 5,
+            ("duplicate", 2): done.count(2) > 1,
+            ("invented", 3): 3 in done,
+            ("invented", 4): 4 in done,
+        }
+        for (rule, _), job, read in itertools.product(truths, range(1, 5), (0, 7, last_read)):
+            anomaly = Anomaly("", "", "", decisive_op=read, rule=f"jobs:{rule}", certificate={"job": job})
+            problems = verify(history, Verdict("jobs", "invalid", anomalies=(anomaly,)), checker)
+            assert (not problems) == bool(read == last_read and truths.get((rule, job))), (anomaly, events)
+        is_valid = (done if at_most_once else sorted(set(done))) == [1, 2]
+        assert (not verify(history, Verdict("jobs", "valid"), checker)) == is_valid, events
+
+
+def run_at(second: int, f: str, key: str, value: Any, outcome: Any = "ok") -> list[Op]:
+    invocation = Op(time=second * 10**9, process=0, f=f, key=key, value=None if f == "read" else value)
+    return [invocation, replace(invocation, type=outcome, value=value)]
+
+
 def number(events: list[Op]) -> list[Op]:
-    return [replace(op, index=index, time=None) for index, op in enumerate(events)]
+    return [replace(op, index=index) for index, op in enumerate(events)]
 
 
-def decide(case: Case, events: list[Op]) -> bool | None:
-    """Ask the oracle; None if the history has a shape that it does not know, such as a poll without records."""
+def build_history(case: Case, events: list[Op]) -> History:
+    return History(case.header, [replace(op, index=index, time=index * 10**6) for index, op in enumerate(events)])
+
+
+def decide(case: Case, events: list[Op]) -> str:
+    """Ask the oracle; "unknown" if it does not know the history's shape, such as a poll without records."""
+    timed = [replace(op, time=index * 10**6) for index, op in enumerate(events) if op is not FILLER]
+    holds = None
     with suppress(IndexError, TypeError, ValueError):
-        return case.holds(number([op for op in events if op is not FILLER]))
-    return None
+        holds = case.holds(number(timed))
+    return {True: "valid", False: "invalid", None: "unknown"}[holds]
 
 
-def exchange_certificates(case: Case, valid: list[Op], invalid: list[Op], seed: int) -> bool:
-    """Verify the verdict of each history on the other. Returns whether the checker decided both."""
-    histories = [History(case.header, number(events)) for events in (valid, invalid)]
-    verdicts = [case.checker.check(history, Budget(60)) for history in histories]
-    answers = [verdict.answer for verdict in verdicts]
-    if "unknown" in answers:
-        return False
-    assert answers == ["valid", "invalid"], seed
-    for verdict, (own, other) in zip(verdicts, itertools.permutations(histories), strict=True):
-        with suppress(GaveUpError):
-            assert verify(own, verdict, case.checker) == [], seed
-            for forgery in list_claims(verdict):
-                assert verify(other, forgery, case.checker), (seed, forgery, other.events[::2])
-    return True
+def prove(case: Case, events: list[Op]) -> list[Verdict]:
+    """Return the checker's claims, which the oracle and the verifier must confirm."""
+    history = build_history(case, events)
+    verdict = case.checker.check(history, Budget(60))
+    truth = decide(case, events)
+    if "unknown" in (truth, verdict.answer):
+        return []
+    assert verdict.answer == truth, describe("oracle", history, verdict)
+    with suppress(GaveUpError):
+        assert verify(history, verdict, case.checker) == [], describe("verifier", history, verdict)
+    return list_claims(verdict)
 
 
 def list_claims(verdict: Verdict) -> list[Verdict]:
@@ -199,44 +178,34 @@ def list_claims(verdict: Verdict) -> list[Verdict]:
     return [replace(verdict, parts=(), anomalies=(anomaly,)) for anomaly in verdict.anomalies] or [verdict]
 
 
-def edit_completion(random: Random, header: Header, events: list[Op]) -> list[Op]:
-    """Return a well-formed copy in which one success has another time or another result, or is a failure."""
-    edited = list(events)
-    successes = [index for index, op in enumerate(events) if op.type == "ok"]
-    if not successes:
-        return edited
-    index = random.choice(successes)
-    completion = events[index]
-    same_process = [other for other, op in enumerate(events) if op.process == completion.process]
-    start = max(other for other in same_process if other < index)
-    end = min((other for other in same_process if other > index), default=len(events))
-    invocation = events[start]
-
-    choice = random.random()
-    if choice < 0.3:
-        edited[index] = FILLER
-        edited[random.choice((start + 1, end - 1))] = completion
-    elif choice < 0.45:
-        edited[index] = invocation.info("timeout") if end == len(events) else invocation.fail("refused")
-    elif completion.value != invocation.value or is_read_only(invocation):
-        similar = [events[other].value for other in successes if events[other].f == completion.f]
-        changed = replace(completion, value=edit_value(random, completion.value, similar))
-        if "set" in header.model and isinstance(changed.value, list):  # as the oracles expect it
-            changed = replace(changed, value=sorted(set(changed.value)))
-        if ResponseCheck(header).sanitize(invocation, changed) is changed:
-            edited[index] = changed
-    return edited
+def describe_form(claim: Verdict) -> tuple[str, ...]:
+    if not claim.anomalies:
+        return claim.checker, *claim.certificate
+    [anomaly] = claim.anomalies
+    return claim.checker, anomaly.name, anomaly.rule
 
 
-def edit_value(random: Random, value: Any, similar: list[Any]) -> Any:
-    """Return a similar operation's result, or change one number or one list of like elements."""
-    copied = [copy.deepcopy(value)]
-    container, at = random.choice(list(places(copied)))
-    part = container[at]
-    if type(part) is int:
-        container[at] = max(0, part + random.choice((-1, 1)))
-    elif isinstance(part, list) and len(set(map(type, part))) == 1:
-        container[at] = random.choice((part[1:], part[:-1], part[::-1], part + part[-1:]))
-    else:
-        return random.choice(similar)
-    return copied[0]
+def find_opposites(random: Random, case: Case, events: list[Op], claim: Verdict, edits: int) -> Iterator[list[Op]]:
+    """Yield histories of which the claim is false, each one edit away from a history on which it is confirmed.
+
+    Edits accumulate while the verifier confirms the claim. That removes other anomalies, which would hide its mistakes.
+    """
+    for _ in range(edits):
+        edited = edit_history(random, case, events)
+        truth = "unknown" if edited == events else decide(case, edited)
+        if truth not in (claim.answer, "unknown"):
+            yield edited
+        elif truth == claim.answer and is_confirmed(case, build_history(case, edited), claim):
+            events = edited
+
+
+def is_confirmed(case: Case, history: History, claim: Verdict) -> bool:
+    with suppress(GaveUpError):
+        return not verify(history, claim, case.checker)
+    return False
+
+
+def describe(label: Any, history: History, claim: Verdict) -> str:
+    events = [replace(op, time=None) for op in history.events if op.f != FILLER.f]
+    parts = [label, history.header, claim.answer, claim.certificate, *claim.anomalies, *events]
+    return msgspec.json.Encoder().encode_lines(parts).decode()
