@@ -241,6 +241,14 @@ def make_durable_appends(seed: int) -> Case:
     return Case(DurableAppends(), header, events, lambda events: not durable_appends.check_appends(events)[0])
 
 
+def make_subtle(make: Callable[[int], Case], weaker: Callable[[list[Op]], bool], seed: int) -> Case:
+    """Prefer a violation that a weaker guarantee allows, since it needs a longer proof."""
+    for case in map(make, range(20 * seed, 20 * seed + 1 + seed % 20)):
+        if not case.holds(case.events) and weaker(case.events):
+            break
+    return case
+
+
 MAKERS = {
     "register": make_register,
     "object": make_object,
@@ -250,7 +258,14 @@ MAKERS = {
     "session": make_session,
     "versioned_session": make_versioned_session,
     "transactions": make_transactions,
-    "repeated_values": make_repeated_values,
+    "repeated_values": partial(
+        make_subtle, make_repeated_values, lambda events: repeated_values.holds(events, "read-committed", None)
+    ),
+    "sequential": partial(
+        make_subtle,
+        lambda seed: make_order(3 * seed),
+        partial(guarantees.holds, asked=(), versions=False, timed=False, order="weak"),
+    ),
     "log": make_log,
     "watch": make_watch,
     "delivery_example": make_delivery_example,

@@ -38,15 +38,14 @@ FORGERIES = 6
 SEEDS = pytest.mark.parametrize("seeds", [range(82), pytest.param(range(100, 250), marks=pytest.mark.extended)])
 
 
-@pytest.fixture(autouse=True)
-def short_relaxed_pass(monkeypatch: pytest.MonkeyPatch) -> None:
-    """It repeats an indeterminate enqueue up to its limit, which is slow. The exact pass follows anyway."""
-    monkeypatch.setattr("splitbrain.checkers.certificates.orders.RELAXED_CONFIGURATIONS_MAX", 30)
-
-
 @pytest.mark.parametrize("name", MAKERS)
 @SEEDS
-def test_a_certificate_is_refuted_on_a_similar_history_with_the_opposite_verdict(name: str, seeds: range) -> None:
+def test_a_certificate_is_refuted_on_a_similar_history_with_the_opposite_verdict(
+    name: str, seeds: range, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # The relaxed pass repeats an indeterminate enqueue up to its limit, which is slow. The exact pass follows anyway.
+    monkeypatch.setattr("splitbrain.checkers.certificates.orders.RELAXED_CONFIGURATIONS_MAX", 30)
+    monkeypatch.setattr("splitbrain.checkers.certificates.repeated_values.SMALL_WITNESS_MAX", 0)  # try its shortcut too
     forger = Forger()
     forms: Counter[Any] = Counter()
     pairs = 0
