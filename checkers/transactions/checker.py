@@ -92,6 +92,8 @@ WEAKER_WITH_REPEATS_MAX: Final = 300
 """Weaker levels that need a search by `registers` are checked only up to this many transactions."""
 WEAKER_CAUSAL_MAX: Final = 2_000
 """The same for causal consistency without sessions, whose clocks grow with the square of the transactions."""
+GUESS_MIN: Final = 300
+"""With fewer transactions, a search for the version order is fast enough."""
 WEAKER_SEARCH_S: Final = 5.0
 """The time for all searches at weaker levels among repeated values. Without real time, even short ones take minutes."""
 
@@ -377,6 +379,8 @@ class _IsolationCheck:
         if level.strength == COMMITTED:
             return self._check_graph(build_committed_graph(facts, self.strong.weak_edges), level)
 
+        if guessed := self._prove_by_guessing(level):
+            return self._report_strong(guessed, level)
         if level.strength <= CAUSAL:
             result = self._check_weak(level)
         else:
@@ -409,6 +413,14 @@ class _IsolationCheck:
         if self.facts.has_repeated_values or self.facts.findings:
             return None
         return self.strong.prove_snapshot_isolation(order)
+
+    def _prove_by_guessing(self, level: Level) -> StrongResult | None:
+        """Try to prove a level with blind writes in the order of their invocations, which saves a long search."""
+        if len(self.table) < GUESS_MIN or self.facts.findings or self.strong.knows_all_versions:
+            return None
+        guessing = StrongCheck(self.facts, self.has_real_time, self.budget.spent, may_guess=True)
+        proof = guessing.prove_snapshot_isolation(level.order)
+        return proof if proof and (proof.serial is not None or level.strength <= SNAPSHOT) else None
 
     def _check_weak(self, level: Level) -> _LevelResult:
         if stronger := self._prove_snapshot_isolation(level.order):

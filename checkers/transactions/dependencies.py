@@ -100,6 +100,7 @@ class VersionOrder:
         is_known: bool (keys,), whether `order` holds all versions of the key except the unseen ones.
         unseen: Unread appends, one for each transaction and key. They follow all of `order`.
         unordered: The versions of the registers that `order_versions` could not order.
+        is_guessed: Whether the order of blind writes is only a guess.
     """
 
     order: Ints
@@ -108,6 +109,7 @@ class VersionOrder:
     is_known: Mask
     unseen: Ints
     unordered: Ints = field(default_factory=lambda: np.zeros(0, np.int64))
+    is_guessed: bool = False
 
 
 def order_observed_versions(facts: Facts) -> VersionOrder:
@@ -117,13 +119,16 @@ def order_observed_versions(facts: Facts) -> VersionOrder:
     )
 
 
-def order_versions(facts: Facts) -> VersionOrder:
-    """Order the versions as far as possible, assuming that no update is lost."""
+def order_versions(facts: Facts, *, may_guess: bool = False) -> VersionOrder:
+    """Order the versions as far as possible, assuming that no update is lost.
+
+    With `may_guess`, blind writes are ordered by invocation. Such an order can prove a level, but not refute it.
+    """
     lists = _extend_lists(facts)
     is_known = np.ones(facts.key_count, bool)
     chains: dict[int, list[int]] = {}
     for key, updates in _group_register_writes(facts).items():
-        chain = _chain_versions(updates)
+        chain = _chain_versions(updates, may_guess=may_guess)
         if chain is None:
             is_known[key] = False
         else:
@@ -140,7 +145,7 @@ def order_versions(facts: Facts) -> VersionOrder:
     order[concat_ranges(starts[facts.is_list], lengths[facts.is_list])] = lists.order
     for key, chain in chains.items():
         order[starts[key] : starts[key] + len(chain)] = chain
-    return replace(lists, order=order, starts=starts, lengths=lengths)
+    return replace(lists, order=order, starts=starts, lengths=lengths, is_guessed=may_guess)
 
 
 def _extend_lists(facts: Facts) -> VersionOrder:
@@ -195,19 +200,22 @@ def _group_register_writes(facts: Facts) -> dict[int, list[tuple[int, int]]]:
     return by_key
 
 
-def _chain_versions(updates: list[tuple[int, int]]) -> list[int] | None:
-    """Order the versions of a register, given each with its parent. Return None unless they form a single chain."""
-    blind = [version for version, parent in updates if parent == _READ_NOTHING]
+def _chain_versions(updates: list[tuple[int, int]], *, may_guess: bool) -> list[int] | None:
+    """Order the versions of a register, given each with its parent. Return None unless they form a single chain.
+
+    Each blind write begins a chain. With `may_guess`, these chains are joined.
+    """
+    blind = sorted(version for version, parent in updates if parent == _READ_NOTHING)
     child_of = {parent: version for version, parent in updates if parent != _READ_NOTHING}
-    first_versions = list(blind)
-    if _READ_INITIAL in child_of:
-        first_versions.append(child_of[_READ_INITIAL])
+    first_versions = [child_of[_READ_INITIAL], *blind] if _READ_INITIAL in child_of else blind
     has_fork = len(child_of) + len(blind) < len(updates)
-    if len(first_versions) != 1 or has_fork:
+    if has_fork or (len(first_versions) != 1 and not may_guess):
         return None
-    chain = first_versions
-    while chain[-1] in child_of and len(chain) <= len(updates):
-        chain.append(child_of[chain[-1]])
+    chain = []
+    for first in first_versions:
+        chain.append(first)
+        while chain[-1] in child_of and len(chain) <= len(updates):
+            chain.append(child_of[chain[-1]])
     return chain if len(chain) == len(updates) else None
 
 
@@ -215,10 +223,10 @@ def find_dependencies(facts: Facts, versions: VersionOrder) -> tuple[Edges, int]
     """Return all edges, and the number of hubs. Hubs are numbered after the transactions."""
     key_of = facts.table.micro_op_key
 
-    # ww: consecutive versions of a list. A wr edge already connects a register's versions.
+    # ww: consecutive versions of a list. A wr edge already connects a register's versions, unless guessed.
     earlier = versions.order[:-1]
     later = versions.order[1:]
-    is_same_list = (key_of[earlier] == key_of[later]) & facts.is_list[key_of[earlier]]
+    is_same_list = (key_of[earlier] == key_of[later]) & (facts.is_list[key_of[earlier]] | versions.is_guessed)
     ww = Edges.between(facts, WW, earlier[is_same_list], later[is_same_list])
 
     # wr: these hold even if the order of the key is unknown.

@@ -70,17 +70,20 @@ class StrongCheck:
     Args:
         has_real_time: Whether the history's events are in real-time order.
         is_out_of_time: The solver gives up when this returns True.
+        may_guess: As for `order_versions`. Then use only `prove_snapshot_isolation`.
 
     Attributes:
         knows_all_versions: Whether the order of versions is known for every key, apart from unread appends.
     """
 
-    def __init__(self, facts: Facts, has_real_time: bool, is_out_of_time: Callable[[], bool]) -> None:
+    def __init__(
+        self, facts: Facts, has_real_time: bool, is_out_of_time: Callable[[], bool], *, may_guess: bool = False
+    ) -> None:
         self._facts = facts
         self._table = facts.table
         self._has_real_time = has_real_time
         self._is_out_of_time = is_out_of_time
-        self._versions = order_versions(facts)
+        self._versions = order_versions(facts, may_guess=may_guess)
         edges, hub_count = find_dependencies(facts, self._versions)
         self.graph = DependencyGraph(facts.table, edges, hub_count, facts.happened)
         self.knows_all_versions = bool(self._versions.is_known.all())

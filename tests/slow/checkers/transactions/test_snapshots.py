@@ -154,3 +154,17 @@ def test_write_skews_hide_no_worse_anomaly(weakest, level):
 def test_blind_writes_among_lists_are_refuted_in_a_window():
     events = add_concurrent(run_on_snapshots(Random(1), 200, "append"), HIDDEN["read-atomic"])
     assert "txn-proof" in {anomaly.rule for anomaly in check(events, "snapshot-isolation").anomalies}
+
+
+def test_a_guessed_version_order_changes_no_verdict(monkeypatch):
+    monkeypatch.setattr(checker, "GUESS_MIN", 0)
+    for seed in range(150):
+        events = run_on_snapshots(Random(seed), 5, "w")
+        for level in ("strong-snapshot-isolation", "serializable"):
+            assert (check(events, level).answer == "valid") == oracle.holds(events, level, set()), (seed, level)
+
+
+@pytest.mark.usefixtures("low_limits")
+def test_a_guessed_version_order_needs_no_search(monkeypatch):
+    monkeypatch.delattr(checker._IsolationCheck, "_check_registers")
+    assert check(run_on_snapshots(Random(1), 600, "w"), "snapshot-isolation").answer == "valid"
