@@ -67,10 +67,11 @@ _USUAL_IN_EVENTS: Final = {
     "value": "value",
     "time": "time",
     "index": "index",
+    "final?": "final isfinal",
 }
 _USUAL_IN_RECORDS: Final = _USUAL_IN_EVENTS | {
     "type": "type status outcome output.status",
-    "input": "input.value input arg argument",
+    "input": "input.value input arg argument amount delta",
     "output": "output.value output result",
     "old": "old expected from input.old input.expected input.from",
     "new": "new to input.new input.to",
@@ -97,7 +98,9 @@ _TIME_WORDS: Final = _words(
 )
 _DURATION_WORDS: Final = _words("latency duration elapsed took rtt timeout ttl delay")
 _KEY_WORDS: Final = _words("k key keys register reg object obj variable var")
-_PLACE_NAMES: Final = _words("table bucket namespace collection keyspace tenant path row item doc document account")
+_PLACE_NAMES: Final = _words(
+    "db database table bucket namespace collection keyspace tenant path row item doc document account"
+)
 """These may be a part of the key, even if there is a field `key`."""
 _CIRCUMSTANCE_WORDS: Final = _words(
     "node server host replica leader peer endpoint addr address region zone dc term epoch attempt attempts retry"
@@ -110,6 +113,8 @@ _OUTCOME_WORDS: Final = _words(
     "ok success succeeded fail failed status state outcome error err unknown timeout timed aborted committed acked"
     " applied swapped result output response returned"
 )
+_SUCCESS_FLAGS: Final = _words("ok success succeeded committed swapped acked")
+"""If such a field is false, it contradicts the type `ok`."""
 _STATUS_WORDS: Final = _words("res resp reply ack acknowledged code rc errno")
 """These may say how an operation ended, if no other field does."""
 _CLOCK_TEXT: Final = re.compile(r"\d\d:\d\d:\d\d")
@@ -226,7 +231,7 @@ def choose_roles(records: Sequence[Record], given: Names) -> dict[str, str]:
 
     Raises:
         MalformedError: `given` names a field that no record has, or only one of an operation's two times. Or it is
-            not clear which field names the session.
+            not clear which field names the session. Or each statement of a transaction is a separate operation.
     """
     names = sorted(set().union(*records))
     roles = dict(given.fields)
@@ -248,6 +253,9 @@ def choose_roles(records: Sequence[Record], given: Names) -> dict[str, str]:
         matches = [free_names[word] for word in usual.split() if word in free_names]
         if matches and role not in roles.values():
             roles[matches[0]] = role
+    for name in names:
+        if name not in roles and _names_transaction(name):
+            _reject_statements(records, name, roles)
     if "session" not in roles.values():
         roles |= _find_session(records, [name for name in names if name not in roles])
     if has_two_times(roles):  # these alone give the order
@@ -273,6 +281,22 @@ def _find_session(records: Sequence[Record], names: Sequence[str]) -> dict[str, 
             f"the field {name} may name the session; add --names session={name}, or --names ignore={name}"
         )
     return {}
+
+
+def _reject_statements(records: Sequence[Record], name: str, roles: Mapping[str, str]) -> None:
+    """Raise `MalformedError` if a field groups several operations into a transaction."""
+    events = [(record.get(name), apply_roles(record, roles)) for record in records]
+    # A retry may have the id of a failed attempt, and each process may count its own ids.
+    ids = [
+        (txn, repr(event.get("process")))
+        for txn, event in events
+        if txn and type(txn) in (int, str) and event.get("type", "ok") == "ok" and event.get("f") != "txn"
+    ]
+    if len(set(ids)) < len(ids):
+        raise MalformedError(
+            f"several operations share a {quote_name(name)}. Record each transaction as one txn with all its"
+            f" micro-operations, or add --names ignore={quote_name(name)} to check the operations separately"
+        )
 
 
 def _names_session(name: str) -> bool:
@@ -519,7 +543,8 @@ class _FieldReview:
     def may_be_outcome(self, name: str) -> bool:
         """Whether the field may hold an operation's argument or outcome."""
         if not has_two_times(self._roles) and not _is_named_like_a_result(name):
-            return False
+            denied = [record for record in self._records_with[name] if record[name] is False] if _is_flag(name) else []
+            return "ok" in self._list_role(denied, "type")
         if all(value == "" for value in self._list_values(name)):
             return False
         words = split_words(name)
@@ -571,8 +596,17 @@ def _is_named_like_a_result(name: str) -> bool:
     return _simplify(name) in ("result", "output")
 
 
+def _is_flag(name: str) -> bool:
+    return _simplify(name) in _SUCCESS_FLAGS
+
+
+def _names_transaction(name: str) -> bool:
+    return _simplify(name).removesuffix("id") in ("tx", "txn", "transaction")
+
+
 def _needs_values(name: str) -> bool:
-    return _is_named_like_a_result(name) or _may_name_session(name) or _names_session(name)
+    tests = (_is_named_like_a_result, _is_flag, _names_transaction, _may_name_session, _names_session)
+    return any(test(name) for test in tests)
 
 
 def _is_place(name: str) -> bool:
@@ -659,7 +693,7 @@ class HarmlessFields:
         return not names or self._review(objects, names)
 
     def _is_routine(self, lines: bytes) -> bool:
-        """Whether the lines need no review. With keys and times, only the values of sessions and results matter."""
+        """Whether the lines need no review. With keys and times, the names of most fields decide."""
         names = frozenset(name for name in self._ignored if "." not in name and not _needs_values(name))
         if not (names and self._evidence.has_keys and self._evidence.has_both_events):
             return False

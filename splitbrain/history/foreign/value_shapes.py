@@ -10,15 +10,17 @@ A value with a part that is not understood stays as it is, so validation rejects
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Set
 from typing import Any, Final
 
 from msgspec.structs import replace
 
-from splitbrain.history.normalize import name_transactions
+from splitbrain.history.normalize import ArrangementError, name_transactions
 from splitbrain.history.scans import SCANS
 from splitbrain.history.validate import MODELS, WrittenEvent, is_pair
 
+_DECIMAL: Final = re.compile(r"-?\d+(\.\d+)?")
 _MICRO_OPS: Final = {
     **dict.fromkeys(("r", "read", "get"), "r"),
     **dict.fromkeys(("w", "write", "put", "set"), "w"),
@@ -39,16 +41,22 @@ _ACCOUNT_FIELDS: Final = {
 def translate(events: list[WrittenEvent], functions: Set[str], model: str) -> list[WrittenEvent]:
     """Reshape the values of a bank or of transactions. Other histories are returned unchanged."""
     if model == "bank" or (not model and "transfer" in functions):
-        return [
-            replace(event, value=reshape_balances(event.value)) if (event.f, event.type) == ("read", "ok") else event
-            for event in events
-        ]
+        return [_translate_balances(event) if (event.f, event.type) == ("read", "ok") else event for event in events]
     may_be_transactions = model in ("", "multi-register") or MODELS.get(model) is MODELS["transactions"]
     if may_be_transactions and functions <= {"txn", ""} and _has_other_micro_ops(events, model):
         return name_transactions(
             [replace(event, value=reshape_micro_ops(event.value)) if event.is_client() else event for event in events]
         )
     return events
+
+
+def _translate_balances(read: WrittenEvent) -> WrittenEvent:
+    """Raises `ArrangementError` for a decimal, which the checker would report as a missing balance."""
+    balances = reshape_balances(read.value)
+    for balance in balances.values() if isinstance(balances, dict) else ():
+        if isinstance(balance, float) or (isinstance(balance, str) and _DECIMAL.fullmatch(balance)):
+            raise ArrangementError(read, f"the balance {balance!r} is not an integer; record balances in cents")
+    return replace(read, value=balances)
 
 
 def _has_other_micro_ops(events: list[WrittenEvent], model: str) -> bool:
