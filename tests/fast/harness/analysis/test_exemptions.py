@@ -1,5 +1,6 @@
 """An allowed anomaly is exempt, and the rest is checked. No fault causes a false positive."""
 
+from itertools import product
 from types import SimpleNamespace
 
 import pytest
@@ -11,10 +12,12 @@ from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.guarantees.explain import RunGuarantees
 from splitbrain.guarantees.table import AllowedViolation, GuaranteeTable, stale_reads
 from splitbrain.harness.analysis.analyze import analyze
-from splitbrain.harness.analysis.exemptions import _lost_majority
+from splitbrain.harness.analysis.exemptions import CheckedRun, _lost_majority
+from splitbrain.harness.analysis.findings import list_findings
 from splitbrain.harness.analysis.outcome import decide
 from splitbrain.harness.analysis.run_facts import RunFacts
 from splitbrain.harness.health.exits import check_servers
+from splitbrain.harness.health.node_exemptions import Exemption
 from splitbrain.history import Header, History
 from splitbrain.history.exit_reasons import find_exit_reason
 from splitbrain.history.op import FINAL_READS, NEMESIS, Op
@@ -168,3 +171,14 @@ def test_after_the_loss_of_a_majority_availability_is_exempt_from_the_first_dama
     faults = [SimpleNamespace(facts=find_facts(kind), start_ns=start_ns) for kind, start_ns in starts]
     [exemption] = _lost_majority(SimpleNamespace(servers=None, plan=Plan(nodes=3), faults=faults, anomalies=[]))
     assert (exemption.effect, exemption.from_ns) == ("unclear", 2)
+
+
+def test_a_finding_counts_if_one_anomaly_does_and_is_expected_only_if_all_are():
+    exemptions = [Exemption(reason="a", effect="unclear", from_ns=2 * 10**9), Exemption(reason="b", from_ns=3 * 10**9)]
+    for times_s in product((1, 2, 3), repeat=2):
+        exits = [ServerExit(node="n1", code=1, last_lines="", started_s=0, noticed_s=time_s) for time_s in times_s]
+        verdict = check_servers(make_servers(exits=exits), [])
+        run = CheckedRun(plan=Plan(), history=History(Header(), []), faults=[], verdicts=[verdict])
+        vars(run)["exemptions"] = exemptions
+        [finding] = list_findings(run)
+        assert (finding.guaranteed is False, finding.is_unclear) == (min(times_s) > 1, min(times_s) == 2), times_s

@@ -4,11 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from types import SimpleNamespace as Stub
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
+from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
+from splitbrain.harness.faults.encounters import build_encounters, with_evidence
 from splitbrain.history.op import Op
 from splitbrain.plan import Plan
 from tests.support.oracle.single_faults import SingleFaults
@@ -87,3 +91,42 @@ def test_reached_is_omitted_if_the_fault_was_brief_or_the_server_is_down() -> No
 
 def test_reached_is_omitted_if_the_interface_counts_no_messages() -> None:
     assert "reached" not in inject_and_heal("clock-skew")
+
+
+def make_counter(counts: list[Any], packets: Any = 0, **more: Any) -> Stub:
+    more["count_connection_packets"] = AsyncMock(side_effect=[packets])
+    return Stub(encounter="{}", no_encounter="", count_encounters=AsyncMock(side_effect=counts), **more)
+
+
+@pytest.mark.parametrize(
+    ("need", "counts", "packets", "without_bystanders", "active_s", "expected"),
+    [
+        ("net", [5, 6], 0, None, 0, {"reached": True}),
+        ("net", [5, 5], 1, None, 0, {"reached": True}),
+        ("net", [5, 5], 0, None, 3.9, {"unmet": True}),
+        ("net", [5, 5], InfrastructureError("down"), None, 4.1, {"reached": False}),
+        ("net", [5, 4], 1, None, 9, None),
+        ("net", [0, InfrastructureError("down")], 1, None, 9, None),
+        ("net", [None, 5], 0, None, 9, None),
+        ("net", [None, 5], 1, None, 9, {"reached": True}),
+        ("net", [5, 6], 0, [2, 3], 9, {"reached": True}),
+        ("net", [5, 6], 0, [2, 2], 9, {"reached": True, "only_bystanders": True}),
+        ("net", [5, 6], 0, [2, None], 9, {"reached": True, "only_bystanders": True}),
+        ("clocks", [1, 1], 0, None, 9, {"reached": False}),
+        ("disks", [1, 1], 0, None, 9, {"reached": True}),
+    ],
+)
+def test_a_fault_reached_the_servers_if_their_count_rose(need, counts, packets, without_bystanders, active_s, expected):
+    counter = make_counter(counts, packets, counting_without=lambda _: make_counter(without_bystanders))
+
+    async def main() -> Any:
+        await asyncio.sleep(7)
+        encounters = build_encounters(Stub(processes=None, **{need: counter}), {need}, without_bystanders and {"n3"})
+        await asyncio.sleep(3)  # the injection; TCP may wait as long again, and gets one more second
+        await encounters.start_counting(NODES)
+        await asyncio.sleep(active_s)
+        return await encounters.find_result(NODES)
+
+    with contextlib.closing(SimEnvironment(1).new_event_loop()) as loop:
+        result = loop.run_until_complete(main())
+    assert (result and with_evidence({}, result)) == (expected and expected | {"evidence": [result.evidence]})
