@@ -401,3 +401,25 @@ def test_a_session_continues_until_its_client_is_replaced(tmp_path, keeps_sessio
         process += ending in ("info", "hang")
         if ending == "hang" or not keeps_sessions:
             session = process
+
+
+def test_a_worker_ends_if_its_client_responds_to_the_cancellation(tmp_path):
+    async def behave(op):
+        try:
+            await asyncio.Event().wait()
+        except asyncio.CancelledError:
+            return op.ok()
+
+    harness, events = run_interpreter(tmp_path, behave, [READ, READ], concurrency=1, op_timeout_s=0.001)
+    assert [op.type for op in events] == ["invoke", "info"] * 2
+    assert (harness.lifecycle.count("close"), harness.interpreter.problems) == (2, [])
+
+
+@pytest.mark.parametrize(("client_s", "nemesis_s"), [(0.002, 0.02), (0.02, 0.002)])
+def test_clients_and_the_nemesis_each_time_out_at_their_own_deadline(tmp_path, client_s, nemesis_s):
+    hanging = FakeClient(lambda _: asyncio.Event().wait(), [])
+    generator = any_(clients([READ]), nemesis([Op(f="start-kill")]))
+    settings = {"op_timeout_s": client_s, "nemesis_timeout_s": nemesis_s, "nemesis_": hanging}
+    _, events = run_interpreter(tmp_path, hanging.behave, generator, **settings)
+    ends = {op.f: op.time / 1e9 for op in events if op.type == "info"}
+    assert ends == pytest.approx({"read": client_s, "start-kill": nemesis_s}, abs=0.0005)
