@@ -258,3 +258,15 @@ def test_the_smallest_64_bit_number_has_one_code_in_all_blocks(tmp_path: Path) -
             ops.append(Op(index=len(ops), time=1, process=0, type=kind, f="write", value=value))
     codes = read_history(write_history(tmp_path / "history.jsonl", ops)).operations.argument
     assert codes[0] == codes[-2]
+
+
+@pytest.mark.parametrize("value", [None, -100, [10, -3], "word", True])
+@pytest.mark.parametrize(("process", "key", "node"), [(0, 7, "n12"), ("alice", "k7", "east"), (3, "x", None)])
+def test_the_shortcut_for_regular_lines_fills_every_column(tmp_path: Path, monkeypatch, value, process, key, node):
+    monkeypatch.delattr(columnar._BlockParser, "_parse_by_lines")
+    ops: list[Op] = []
+    for index in range(0, 60, 2):
+        kind, error = ("ok", None) if index % 3 else ("fail", "held")
+        ops.append(Op(index, 10 * index, process, "invoke", "swap", key, index))
+        ops.append(Op(index + 1, 10 * index + 5, process, kind, "swap", key, value, node, None, (2, 9), error, (4, 5)))
+    assert_same(read_with(columnar.read_columns, write_history(tmp_path / "history.jsonl", ops)), ops)

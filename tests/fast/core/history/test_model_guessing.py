@@ -87,3 +87,18 @@ def test_a_preferred_model_is_chosen_only_if_it_fits():
     events = events_of(("add", 1, 1), ("read", None, [1]))
     assert guess_model(events, ["eventual-counter", "set-final"]).model == "set-final"
     assert guess_model(events, ["eventual-counter"]).model == ""
+
+
+@pytest.mark.parametrize(
+    ("calls", "preferred", "models"),
+    [
+        ([("increment", 1, 1), ("read", None, 1)], "eventual-counter", ("", "eventual-counter")),
+        ([("add", 1, 1), ("read", None, 1)], "counter-bounds", ("eventual-counter", "counter-bounds")),
+        ([("add", "a", "a"), ("read", None, None)], "counter-bounds", ("eventual-set", "eventual-set")),
+        ([("enqueue", 1, 1)], "total-queue", ("queue", "total-queue")),
+        ([("transfer", {}, {}), ("read", None, {"a": 0})], "counter", ("bank", "bank")),
+    ],
+)
+def test_a_preference_decides_only_what_final_reads_leave_open(calls, preferred, models):
+    events = events_of(*calls, final=True)
+    assert (guess_model(events).model, guess_model(events, [preferred]).model) == models
