@@ -3,6 +3,7 @@
 import numpy as np
 import pytest
 
+from splitbrain.base import redaction
 from splitbrain.history import Header, History, normalize
 from splitbrain.history.foreign import jepsen_long_fork, jepsen_nemesis, jepsen_versions
 from splitbrain.history.foreign.initial_value import list_first_values
@@ -11,6 +12,8 @@ from splitbrain.history.foreign.jepsen_text import read_text
 from splitbrain.history.key_value import reshape_changes
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.history.reader import read_history
+from splitbrain.history.reasons import Reason, find_reason
+from splitbrain.history.recorder import redact_error
 from splitbrain.history.responses import ResponseCheck
 from splitbrain.history.ties import Ties
 from splitbrain.history.validate import WrittenEvent
@@ -217,3 +220,15 @@ def test_a_copy_keeps_all_that_checkers_use(tmp_path, monkeypatch, write, key, i
             copy = read_history(tmp_path / "copy")
             assert (copy.header, copy.truncated, copy.unknown) == (header, header.truncated, unknown)
             assert list(copy.events) == events
+
+
+@pytest.mark.parametrize("indent", ["", "  ", "\t"])
+@pytest.mark.parametrize("before", ["0 :ok :read 1", "0 :fail :read nil timeout", ":nemesis :info :start nil"])
+def test_an_event_is_never_taken_for_the_rest_of_the_previous_line(before, indent):
+    assert len(parse(f"{before}; {indent}1 :invoke :read nil; {indent}:nemesis :info :stop nil")) == 3
+
+
+@pytest.mark.parametrize("reason", Reason)
+def test_a_secret_that_is_spelled_like_a_reason_does_not_erase_it(reason):
+    redaction.add(reason.value)
+    assert find_reason(redact_error(reason.with_message("details"))) is reason

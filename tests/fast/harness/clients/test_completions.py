@@ -8,6 +8,7 @@ import pytest
 from splitbrain.base.errors import SetupError
 from splitbrain.harness.clients import http_client
 from splitbrain.harness.clients.http import TRUNCATED, Response
+from splitbrain.harness.clients.http_conditions import find_unmet
 from splitbrain.harness.clients.http_requests import parse_api
 from splitbrain.harness.clients.http_service import HttpService
 from splitbrain.harness.clients.program import NoResponseError, ProgramResponse
@@ -127,3 +128,8 @@ def test_an_argument_is_never_taken_for_the_result(f):
     assert ask_program(op, ProgramResponse("ok"))[0].type == "info"
     assert ask_program(op, ProgramResponse("ok", None))[0] == op.ok(None, node="n1")
     assert ask_program(op, ProgramResponse("fail", None, "held"))[0] == op.fail("held", node="n1")
+
+
+@pytest.mark.parametrize("value", [True, False, None, 1, "true"])
+def test_a_derived_clause_is_met_only_if_it_is_true(value):
+    assert find_unmet([["a", "b"]], {"a": True, "b": value}) == ([] if value is True else ["b"])
