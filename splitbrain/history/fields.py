@@ -71,7 +71,7 @@ _USUAL_IN_EVENTS: Final = {
 }
 _USUAL_IN_RECORDS: Final = _USUAL_IN_EVENTS | {
     "type": "type status outcome output.status",
-    "input": "input.value input arg argument amount delta",
+    "input": "input.value input arg argument",
     "output": "output.value output result",
     "old": "old expected from input.old input.expected input.from",
     "new": "new to input.new input.to",
@@ -98,9 +98,7 @@ _TIME_WORDS: Final = _words(
 )
 _DURATION_WORDS: Final = _words("latency duration elapsed took rtt timeout ttl delay")
 _KEY_WORDS: Final = _words("k key keys register reg object obj variable var")
-_PLACE_NAMES: Final = _words(
-    "db database table bucket namespace collection keyspace tenant path row item doc document account"
-)
+_PLACE_NAMES: Final = _words("table bucket namespace collection keyspace tenant path row item doc document account")
 """These may be a part of the key, even if there is a field `key`."""
 _CIRCUMSTANCE_WORDS: Final = _words(
     "node server host replica leader peer endpoint addr address region zone dc term epoch attempt attempts retry"
@@ -113,8 +111,6 @@ _OUTCOME_WORDS: Final = _words(
     "ok success succeeded fail failed status state outcome error err unknown timeout timed aborted committed acked"
     " applied swapped result output response returned"
 )
-_SUCCESS_FLAGS: Final = _words("ok success succeeded committed swapped acked")
-"""If such a field is false, it contradicts the type `ok`."""
 _STATUS_WORDS: Final = _words("res resp reply ack acknowledged code rc errno")
 """These may say how an operation ended, if no other field does."""
 _CLOCK_TEXT: Final = re.compile(r"\d\d:\d\d:\d\d")
@@ -231,7 +227,7 @@ def choose_roles(records: Sequence[Record], given: Names) -> dict[str, str]:
 
     Raises:
         MalformedError: `given` names a field that no record has, or only one of an operation's two times. Or it is
-            not clear which field names the session. Or each statement of a transaction is a separate operation.
+            not clear which field names the session.
     """
     names = sorted(set().union(*records))
     roles = dict(given.fields)
@@ -253,11 +249,10 @@ def choose_roles(records: Sequence[Record], given: Names) -> dict[str, str]:
         matches = [free_names[word] for word in usual.split() if word in free_names]
         if matches and role not in roles.values():
             roles[matches[0]] = role
-    for name in names:
-        if name not in roles and _names_transaction(name):
-            _reject_statements(records, name, roles)
     if "session" not in roles.values():
         roles |= _find_session(records, [name for name in names if name not in roles])
+    if has_two_times(roles) and "input" not in roles.values():
+        roles |= _find_amount(records, [name for name in names if name not in roles], roles)
     if has_two_times(roles):  # these alone give the order
         return {name: role for name, role in roles.items() if role not in ("index", "time")}
     return roles
@@ -283,20 +278,14 @@ def _find_session(records: Sequence[Record], names: Sequence[str]) -> dict[str, 
     return {}
 
 
-def _reject_statements(records: Sequence[Record], name: str, roles: Mapping[str, str]) -> None:
-    """Raise `MalformedError` if a field groups several operations into a transaction."""
-    events = [(record.get(name), apply_roles(record, roles)) for record in records]
-    # A retry may have the id of a failed attempt, and each process may count its own ids.
-    ids = [
-        (txn, repr(event.get("process")))
-        for txn, event in events
-        if txn and type(txn) in (int, str) and event.get("type", "ok") == "ok" and event.get("f") != "txn"
-    ]
-    if len(set(ids)) < len(ids):
-        raise MalformedError(
-            f"several operations share a {quote_name(name)}. Record each transaction as one txn with all its"
-            f" micro-operations, or add --names ignore={quote_name(name)} to check the operations separately"
-        )
+def _find_amount(records: Sequence[Record], names: Sequence[str], roles: Mapping[str, str]) -> dict[str, str]:
+    """Give the role `input` to a field that is named like an amount, if only increments have it."""
+    for name in names:
+        if _simplify(name) in ("amount", "delta"):
+            functions = _list_field([record for record in records if record.get(name)], find_field(roles, "f"))
+            if {str(f).lower() for f in functions} == {"increment"}:
+                return {name: "input"}
+    return {}
 
 
 def _names_session(name: str) -> bool:
@@ -390,25 +379,36 @@ def find_ambiguous_fields(records: Sequence[Record], roles: Mapping[str, str]) -
 
 
 class _Recurrence:
-    """Finds out whether the values of a field recur as keys do: neither the process nor the function fixes them."""
+    """Finds out whether the values of a field recur as keys do: neither the process nor the function fixes them.
+
+    Different functions share a key. A retry may repeat its request id too, but rarely, and with the same function.
+    """
 
     def __init__(self) -> None:
         self._count = 0
-        self._values: set[int | str] = set()
+        self._first_functions: dict[int | str, str] = {}  # by value
+        self._is_shared = False
         # For each role that has fixed the value so far, the value of each process or function.
         self._fixed_by: dict[str, dict[str, int | str]] = {"process": {}, "f": {}}
 
-    def add(self, values: list[int | str], list_role: Callable[[str], list[Any]]) -> bool:
-        """Add the values of more requests, and return the answer so far. `list_role` lists another of their fields."""
-        if len(self._values) > _VALUES_MAX:  # probably request ids, which must not fill the memory
-            self._count -= len(self._values)
-            self._values.clear()
+    def add(self, values: list[int | str], list_role: Callable[[str], list[Any]], *, is_universal: bool) -> bool:
+        """Add the values of more requests, and return the answer so far.
+
+        Args:
+            list_role: Lists another field of these requests.
+            is_universal: Whether the field occurs with every function.
+        """
+        if len(self._first_functions) > _VALUES_MAX:  # probably request ids, which must not fill the memory
+            self._count = 0
+            self._first_functions.clear()
         self._count += len(values)
-        self._values.update(values)
+        functions = list(map(repr, list_role("f")))
+        self._is_shared |= list(map(self._first_functions.setdefault, values, functions)) != functions
         for role, first_values in list(self._fixed_by.items()):
             if list(map(first_values.setdefault, map(repr, list_role(role)), values)) != values:
                 del self._fixed_by[role]
-        return not self._fixed_by and len(self._values) < self._count
+        repeats_often = is_universal and len(self._first_functions) < 0.9 * self._count
+        return not self._fixed_by and (self._is_shared or repeats_often)
 
 
 @dataclass
@@ -502,7 +502,7 @@ class _FieldReview:
         steps = [later - earlier for values in by_process.values() for earlier, later in pairwise(values)]
         # A number that two events of one operation share repeats at every second event. A clock is rarely set back.
         mostly_grows = 2 * steps.count(0) < len(steps) and 100 * sum(step < 0 for step in steps) < len(steps)
-        return mostly_grows and set(steps) != {1}
+        return mostly_grows and set(steps) != {1} and self._is_universal(name)
 
     def may_be_key(self, name: str) -> bool:
         """Whether the field may distinguish objects that would otherwise be treated as one."""
@@ -515,7 +515,14 @@ class _FieldReview:
         if self._evidence.has_both_events:
             requests = self._select_invocations(requests)
         requests = [record for record in requests if type(record[name]) in (str, int)]
-        return self._evidence.recurrences[name].add(_list_field(requests, name), partial(self._list_role, requests))
+        return self._evidence.recurrences[name].add(
+            _list_field(requests, name), partial(self._list_role, requests), is_universal=self._is_universal(name)
+        )
+
+    def _is_universal(self, name: str) -> bool:
+        """Whether the field occurs with every function."""
+        functions = set(map(repr, self._list_role(self._records_with[name], "f")))
+        return functions.issuperset(map(repr, self._list_role(self._records, "f")))
 
     @cached_property
     def _exceptional_fields(self) -> set[str]:
@@ -543,8 +550,7 @@ class _FieldReview:
     def may_be_outcome(self, name: str) -> bool:
         """Whether the field may hold an operation's argument or outcome."""
         if not has_two_times(self._roles) and not _is_named_like_a_result(name):
-            denied = [record for record in self._records_with[name] if record[name] is False] if _is_flag(name) else []
-            return "ok" in self._list_role(denied, "type")
+            return False
         if all(value == "" for value in self._list_values(name)):
             return False
         words = split_words(name)
@@ -596,17 +602,8 @@ def _is_named_like_a_result(name: str) -> bool:
     return _simplify(name) in ("result", "output")
 
 
-def _is_flag(name: str) -> bool:
-    return _simplify(name) in _SUCCESS_FLAGS
-
-
-def _names_transaction(name: str) -> bool:
-    return _simplify(name).removesuffix("id") in ("tx", "txn", "transaction")
-
-
 def _needs_values(name: str) -> bool:
-    tests = (_is_named_like_a_result, _is_flag, _names_transaction, _may_name_session, _names_session)
-    return any(test(name) for test in tests)
+    return _is_named_like_a_result(name) or _may_name_session(name) or _names_session(name)
 
 
 def _is_place(name: str) -> bool:
@@ -693,7 +690,7 @@ class HarmlessFields:
         return not names or self._review(objects, names)
 
     def _is_routine(self, lines: bytes) -> bool:
-        """Whether the lines need no review. With keys and times, the names of most fields decide."""
+        """Whether the lines need no review. With keys and times, only the values of sessions and results matter."""
         names = frozenset(name for name in self._ignored if "." not in name and not _needs_values(name))
         if not (names and self._evidence.has_keys and self._evidence.has_both_events):
             return False

@@ -253,8 +253,9 @@ def may_be_counts(operations: Sequence[tuple[Any, Any, Any]]) -> bool:
     are_reachable = all(value <= attempts[key] for _, key, value in numbered)
     values = [(key, value) for f, key, value in numbered if f == "increment"]
     are_distinct = len(set(values)) == len(values)
-    has_reads = len(numbered) > len(values)  # without them, only repeated counts would show a lost update
-    return are_reachable and (are_distinct or not has_reads) and any(value > 1 for _, value in values)
+    if len(numbered) == len(values):  # without reads, only counts could show a lost update
+        return are_reachable and len(values) > len({key for key, _ in values})
+    return are_reachable and are_distinct and any(value > 1 for _, value in values)
 
 
 # ── invocations and processes ────────────────────────────────────────────────────────────────────────────────────────

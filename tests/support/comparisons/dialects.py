@@ -176,7 +176,11 @@ DIALECTS = {
     "names as balances": Dialect(bank(lambda _: ["a", "b"]), outcomes=REJECTED),
     "decimal balances": Dialect(bank(lambda amounts: [amount / 2 for amount in amounts]), {}, bank(list), REJECTED),
     "named amounts": Dialect(lambda n, seen: counter(n, {"amount": 5}, {}, 4 + seen), COUNTER),
-    "denied success": Dialect(with_fields(success=False), {}, with_fields(success=True), REJECTED),
+    "amount of a write": Dialect(
+        lambda n, seen: records(
+            n, {"op": "write", "key": n, "value": 2, "amount": 9}, {"op": "read", "key": n, "value": seen, "amount": 9}
+        )
+    ),
     "no result": Dialect(lambda n, _: records(n, {"op": "txn", "input": [["r", n, None]]}), outcomes=REJECTED),
     "broadcast": Dialect(broadcast),
     "kafka": Dialect(kafka),

@@ -7,6 +7,7 @@ from itertools import permutations, product
 import pytest
 
 from splitbrain.checkers.certificates import GaveUpError, invariants, log_anomalies, total_queue, watches
+from splitbrain.checkers.certificates.counters import CounterClaim
 from splitbrain.checkers.certificates.durability import verify_durability
 from splitbrain.checkers.certificates.events import operations
 from splitbrain.checkers.certificates.sequential import verify_sequential
@@ -386,3 +387,20 @@ def test_a_proof_must_refute_both_orders_of_two_versions():
         cases = [{"decisions": [], "edges": edges} for edges in (first, second)]
         assert rules.is_proof({"decisions": [], "split": order, "cases": cases}) == is_proof
         assert rules.is_proof({"decisions": [order | {"edges": second}], "edges": first}) == is_proof
+
+
+@pytest.mark.parametrize(
+    ("events", "first_read", "true"),
+    [
+        (add(1) + read(0) + read(1), 2, {"counter-excess"}),
+        (around(read(0), add(1)) + read(1), 0, set()),
+        (around(read(1), add(1)) + read(1), 0, set()),
+        (read(0) + add(1) + read(0), 0, {"counter-few"}),
+        (read(0) + around(add(1), read(0)), 0, set()),
+        (read(0) + around(add(1), read(1)), 0, set()),
+    ],
+)
+def test_an_addition_that_overlaps_one_of_two_reads_may_lie_between_them_or_not(events, first_read, true):
+    ops = {op.invoke: op for op in operations(build(events))}
+    claim = CounterClaim({"from": first_read, "to": max(ops)}, ops, [], ops[max(ops)], 0)
+    assert set(filter(claim.shows, ("counter-few", "counter-excess"))) == true

@@ -77,6 +77,7 @@ FIELDS = [
     (WHOLE, "x", "abca", "keys"),
     (WHOLE, "x", "abcd", None),
     (WHOLE, "x", "aabb", None),
+    (WHOLE | {"f": ["get", "get", "get", "put"], "type": ["ok"] * 4}, "x", ["a", "b", "a", ...], None),
     (WHOLE, "host", "abab", None),
     (WHOLE | {"f": ["put", "get"] * 2}, "x", "abab", None),
     (WHOLE, "rc", [0] * 4, "answers"),

@@ -88,7 +88,14 @@ def test_a_tie_has_one_order_for_each_interleaving_of_its_turns(turns, count):
         assert all((op.process if op.session is None else op.session) == op.value[0] for op in order.events)
 
 
-COUNTS = [([1, 2], [2], True), ([2, 2], [], True), ([2, 2], [2], False), ([1, 2], [3], False), ([1, 1], [], False)]
+COUNTS = [
+    ([1, 2], [2], True),
+    ([2, 2], [], True),
+    ([2, 2], [2], False),
+    ([1, 2], [3], False),
+    ([1, 1], [], True),
+    ([1, 1], [2], False),
+]
 
 
 @pytest.mark.parametrize(("increments", "reads", "expected"), COUNTS)

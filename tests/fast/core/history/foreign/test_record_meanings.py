@@ -196,13 +196,3 @@ def test_a_description_of_porcupine_is_an_operation(description, fields):
 def test_an_ambiguous_description_is_rejected(text):
     with pytest.raises(MalformedError):
         read_visualization(text)
-
-
-def test_the_statements_of_a_transaction_are_not_taken_for_transactions():
-    def list_statements(*ids):
-        return [PUT | {"process": 0, "key": "k", "start": n, "end": n, "txn_id": each} for n, each in enumerate(ids, 1)]
-
-    assert translate(list_statements(1, 2), Names()).events
-    assert translate(list_statements(1, 1), Names({"txn_id": "ignore"})).events
-    with pytest.raises(MalformedError, match="share a txn_id"):
-        translate(list_statements(1, 1), Names())
