@@ -300,6 +300,10 @@ class Etcd(sb.KeyValue, sb.Elastic):
         peer_url = format_url(node, "peer")
         send_request(sb.open_http(leader, timeout_s=5), "cluster/member/add", peerURLs=[peer_url])
 
+    def switch_over(self, leader: sb.Node, follower: sb.Node) -> None:
+        member_id = self.list_members(leader)[follower.name]
+        send_request(sb.open_http(leader, timeout_s=10), "maintenance/transfer-leadership", targetID=member_id)
+
     def defragment(self, cluster: sb.Members, node: sb.Node) -> str:
         """Rewrite the member's database file. The member serves nothing meanwhile."""
         send_request(sb.open_http(node, timeout_s=60), "maintenance/defragment")

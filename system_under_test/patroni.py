@@ -15,6 +15,8 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
+from urllib3 import make_headers
+
 from splitbrain.harness import products as sb
 from splitbrain.system_under_test.postgres import (
     ACCESS_RULES,
@@ -215,6 +217,15 @@ class Patroni(PostgresClients):
             not_ready_reason=not_ready_reason,
             version=response["patroni"]["version"],
         )
+
+    def switch_over(self, leader: sb.Node, follower: sb.Node) -> None:
+        """Request a switchover. In synchronous mode, Patroni accepts only the synchronous standby."""
+        login = make_headers(basic_auth=f"{SUPERUSER}:{leader.members.password}")
+        body = json.dumps({"leader": leader.name, "candidate": follower.name})
+        with sb.open_http(leader, timeout_s=25, port="rest") as http:
+            response = http.request("POST", "/switchover", body=body, headers=login)
+        if response.status != 200:
+            raise OSError(response.data.decode(errors="replace"))
 
 
 def is_synchronous_standby_missing(leader: sb.Node) -> bool:

@@ -282,6 +282,7 @@ def describe_faults() -> Blocks:
         "clocks": "Clocks",
         "processes": "Processes and machines",
         "membership": "Membership",
+        "switchover": "Leadership",
     }
     unlisted = general_faults()
     for need, heading in headings.items():

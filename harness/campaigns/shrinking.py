@@ -50,7 +50,7 @@ from splitbrain.harness.shrink.suspects import (
 from splitbrain.history.reader import read_history
 from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.plan import Plan
-from splitbrain.plan.plan import read_plan
+from splitbrain.plan.plan import COMMAND_TABLES, read_plan
 from splitbrain.reports.counterexample import Counterexample
 from splitbrain.reports.counterexample.stored import EXPERIMENTS_FILE, ExperimentResults, read_experiments
 from splitbrain.verdicts.anomalies import list_anomalies
@@ -150,9 +150,8 @@ def _read_exact_plan(run: Run, plan: Plan) -> Plan:
     # The run may be untrusted, and only `plan` has been checked.
     if environment_traits(plan.on).attaches and not set(exact.nemesis) <= set(plan.nemesis):
         raise UsageError(f"{run.path}: exact.json has fault types that plan.json does not have.")
-    return msgspec.structs.replace(
-        exact, system=plan.system, on=plan.on, options=plan.options, custom_faults=plan.custom_faults
-    )
+    checked = {name: getattr(plan, name) for name in ("system", "on", "options", "custom_faults", *COMMAND_TABLES)}
+    return msgspec.structs.replace(exact, **checked)
 
 
 def _build_tried(sentences: tuple[str, ...], faults: Sequence[str]) -> ExperimentResults:

@@ -19,6 +19,7 @@ docker = EnvironmentKind(
     takes=("base_image",),
     examine=f"{__package__}.doctor:examine_docker",
     clean=f"{__package__}.cleaning:clean_docker",
+    has_containers=True,
 )
 local = EnvironmentKind(
     "Local processes, in network namespaces if the kernel allows it.",
@@ -40,6 +41,7 @@ compose = EnvironmentKind(
     examine=f"{__package__}.doctor:examine_compose",
     clean=f"{__package__}.cleaning:clean_docker",
     attaches=True,
+    has_containers=True,
 )
 running = EnvironmentKind(
     "Servers that are already running, specified by address.",

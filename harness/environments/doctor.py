@@ -31,6 +31,7 @@ from splitbrain.harness.environments.simulation.environment import SimEnvironmen
 from splitbrain.harness.environments.ssh.environment import SshEnvironment, build_ssh_settings, list_machines
 from splitbrain.harness.environments.ssh.inspection import inspect_machines
 from splitbrain.harness.faults.catalogue import find_unavailable_kinds, general_faults
+from splitbrain.harness.faults.fault import SYSTEM_NEEDS
 from splitbrain.interfaces.diagnosis import Diagnosis
 from splitbrain.interfaces.environment_kind import Environment, all_environments, find_environment
 from splitbrain.interfaces.protocols import CRASH_POINTS, Tunable
@@ -198,7 +199,7 @@ def _check_faults(environment: Environment, options: Mapping[str, Any]) -> Itera
     needs_by_kind[CRASH_POINTS] = frozenset({CRASH_POINTS})
 
     for kind, needs in needs_by_kind.items():
-        is_possible = needs - {"membership"} <= environment.faults  # membership is up to the system
+        is_possible = needs - SYSTEM_NEEDS <= environment.faults
         if "connections" in needs:
             alternative = "use --on compose, with an application"
         elif is_simulated or (name != "docker" and needs <= docker_faults):

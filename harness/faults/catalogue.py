@@ -19,9 +19,9 @@ from splitbrain.harness.faults.fault import INTERFACES, FaultKind
 from splitbrain.harness.faults.shapes import SHAPES
 from splitbrain.harness.faults.targets import validate
 from splitbrain.interfaces.environment_kind import Environment
-from splitbrain.interfaces.protocols import CRASH_POINTS, ChangesMembers, Tunable
+from splitbrain.interfaces.protocols import CRASH_POINTS, ChangesMembers, SwitchesOver, Tunable
 from splitbrain.interfaces.system import Deployment
-from splitbrain.plan.plan import AUTO_TARGET, Plan
+from splitbrain.plan.plan import AUTO_TARGET, COMMAND_TABLES, Plan
 from splitbrain.verdicts.fault_facts import FaultFacts
 
 NOTHING: Final[Mapping[str, str]] = MappingProxyType({})
@@ -118,7 +118,8 @@ def validate_faults(plan: Plan, offered: Set[str], lacking: Mapping[str, str] = 
     for name in plan.nemesis:
         _validate_needs(plan, name, offered, lacking)
         kind = find_fault(name)
-        if plan.nodes == 1 and plan.faults is None and not kind.is_custom:  # one address may stand for many nodes
+        has_commands = name in plan.list_command_tables()
+        if plan.nodes == 1 and plan.faults is None and not has_commands:  # one address may stand for many nodes
             if kind.effect == "partitions":
                 raise PlanError(f"A single node cannot be partitioned, so {name} cannot be injected.")
             if kind.effect == "fails over":
@@ -135,6 +136,8 @@ def _validate_needs(plan: Plan, name: str, offered: Set[str], lacking: Mapping[s
     missing = sorted(kind.needs - offered, key=lambda need: (need not in INTERFACES, need))
     if "membership" in missing:
         raise PlanError(f"{plan.system} does not support membership changes, which the fault {name} needs.")
+    if "switchover" in missing:
+        raise PlanError(f'{plan.system} has no built-in switchover. Add to the plan: switchover = {{ command = "…" }}.')
     if missing and kind.system and missing[0] == f"system {kind.system}":
         raise PlanError(f"The fault {name} only works with the system {kind.system}, not with {plan.system}.")
     if reason := kind.why_unavailable(lacking):
@@ -145,9 +148,13 @@ def _validate_needs(plan: Plan, name: str, offered: Set[str], lacking: Mapping[s
         raise PlanError(f"The {plan.on} environment cannot inject {name}.")
 
 
-def system_faults(system: Deployment) -> frozenset[str]:
-    """Return the entries of `FaultKind.needs` that a system satisfies."""
+def system_faults(system: Deployment, plan: Plan | None = None) -> frozenset[str]:
+    """Return the entries of `FaultKind.needs` that a system satisfies, by itself or with a plan's commands."""
     satisfied = {f"system {system.name}"}
     if isinstance(system, ChangesMembers):
         satisfied.add("membership")
+    if isinstance(system, SwitchesOver):
+        satisfied.add("switchover")
+    if plan is not None:
+        satisfied.update(COMMAND_TABLES.keys() & plan.list_command_tables())
     return frozenset(satisfied)

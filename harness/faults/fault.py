@@ -26,6 +26,7 @@ import msgspec
 
 from splitbrain.base.errors import PlanError
 from splitbrain.harness.faults.targets import ClusterView, resolve
+from splitbrain.history.circumstances import ClusterStatus
 from splitbrain.interfaces.protocols import POWER_OFF, Cluster, Link, RunsPrograms
 from splitbrain.plan import Plan
 from splitbrain.plan.script import PlannedFault
@@ -36,6 +37,8 @@ ActionResult = TypeVar("ActionResult")
 Interface = TypeVar("Interface")
 Nodes = Sequence[str]
 INTERFACES: Final = ("net", "processes", "disks", "clocks")
+SYSTEM_NEEDS: Final = frozenset({"membership", "switchover"})
+"""The needs that a system's API satisfies, or the plan's table of the same name."""
 REPEATING_TASK_NAME: Final = "repeated fault"
 """The name of the background tasks of repeating faults, such as a crash loop."""
 
@@ -111,6 +114,10 @@ class RestrictsTargets(Protocol):
     eligible_nodes: frozenset[str]
 
 
+async def _report_unknown_status() -> ClusterStatus:
+    return ClusterStatus(None, is_known=False)
+
+
 @dataclass(frozen=True)
 class FaultContext:
     """The arguments from which `FaultKind.make` creates a fault.
@@ -125,6 +132,7 @@ class FaultContext:
         probed: The types of partitions that have been verified with real traffic in this run. All faults of a run share
             the set.
         blocked: The links of each active partition of this type. Two overlap while one replaces the other.
+        query_status: Asks the system for its leader now. The response is never cached or inferred.
     """
 
     kind: str
@@ -136,6 +144,7 @@ class FaultContext:
     program: str = ""
     probed: set[str] = field(default_factory=set)
     blocked: dict[object, tuple[Link, ...]] = field(default_factory=dict)
+    query_status: Callable[[], Awaitable[ClusterStatus]] = _report_unknown_status
 
     def choose_nodes(self, view: ClusterView) -> tuple[str, ...]:
         """Return the nodes that the target stands for now. A group or a role covers only eligible nodes."""
@@ -164,8 +173,8 @@ class FaultKind:
 
     Attributes:
         summary: What it does, in a few words.
-        needs: Fault interfaces and their capabilities (`interfaces.protocols.CAPABILITIES`); "membership" if the system
-            must be able to change its members; "system NAME" if the fault belongs to one system.
+        needs: Fault interfaces and their capabilities (`interfaces.protocols.CAPABILITIES`); one of `SYSTEM_NEEDS`;
+            "system NAME" if the fault belongs to one system.
         make: Creates the fault.
         holds: Whether it controls a node's process. A second such fault on the same node could not be verified.
         slot: The setting that it changes: "cut", "shape", "clock", ... Faults with the same slot never target the same
@@ -276,7 +285,7 @@ class FaultKind:
     @property
     def system_needs(self) -> frozenset[str]:
         """Those of its `needs` that a system satisfies. The others are up to the environment."""
-        return frozenset(need for need in self.needs if need == "membership" or need.startswith("system "))
+        return frozenset(need for need in self.needs if need in SYSTEM_NEEDS or need.startswith("system "))
 
     @property
     def is_condition(self) -> bool:

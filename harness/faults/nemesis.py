@@ -47,6 +47,7 @@ class FaultNemesis:
 
     Args:
         head_start_s: How long each fault of a scenario waits before it is injected.
+        query_status: As in `FaultContext`; by default `find_cluster_status`.
 
     Attributes:
         lock: Held while a fault is injected or healed. A rolling upgrade holds it while it replaces a node.
@@ -61,6 +62,7 @@ class FaultNemesis:
         find_cluster_status: FindClusterStatus,
         find_lock_holder: FindLockHolder = lambda: None,
         head_start_s: float = 0.0,
+        query_status: FindClusterStatus | None = None,
     ) -> None:
         self.lock = asyncio.Lock()
         self.phases = NodePhases(faults)
@@ -69,6 +71,7 @@ class FaultNemesis:
         self._cluster = cluster
         self._targetable_nodes = plan.fault_targets() if plan.services else cluster.nodes
         self._find_cluster_status = find_cluster_status
+        self._query_status = query_status or find_cluster_status
         self._find_lock_holder = find_lock_holder
         self._head_start_s = head_start_s
 
@@ -199,6 +202,7 @@ class FaultNemesis:
             program=program,
             probed=self._probed,
             blocked=self._blocked.setdefault(fault.kind, {}),
+            query_status=self._query_status,
         )
         return FaultRunner(f"{fault.kind}-{index + 1}", kind, context, self.phases)
 
@@ -237,6 +241,7 @@ class FaultNemesis:
             self._note_leader(leader)
             roles = self._find_roles(self._list_others(leader), cluster_status.lease_holder, others)
         view = _build_view(self._cluster, others, leader=leader, roles=roles, taken=_nodes_targeted_by(conflicting))
+        view = dataclasses.replace(view, healed_ago_s=healed_ago_s)
         if has_exact_links:
             conflict = _find_conflicting_fault(runner, conflicting, view)
             if conflict is not None:
@@ -424,7 +429,11 @@ def _build_view(
     if held:
         offline |= cluster.offline
     offline |= cluster.unlinked
-    return ClusterView(leader=leader, held=held, offline=offline, roles=roles, taken=taken)
+    disturbed: frozenset[str] = frozenset()
+    for other in others:
+        if other.kind.effect not in ("shifts clocks", "disturbs clients"):
+            disturbed |= _nodes_targeted_by([other]) or frozenset(cluster.nodes)  # a command may name no node
+    return ClusterView(leader=leader, held=held, offline=offline, roles=roles, taken=taken, disturbed=disturbed)
 
 
 def _find_conflicting_fault(

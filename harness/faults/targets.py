@@ -38,6 +38,8 @@ class ClusterView:
         roles: The node of each other known role, such as "old-leader". With several leaders, it also has
             "follower-1" and so on, because cluster order does not identify them.
         taken: Nodes that are targeted by another fault with the same `FaultKind.slot`.
+        disturbed: Nodes under another fault that could cause an election.
+        healed_ago_s: The time since a fault was last healed; None if none was.
     """
 
     leader: str | None = None
@@ -45,6 +47,8 @@ class ClusterView:
     offline: frozenset[str] = frozenset()
     roles: Mapping[str, str] = field(default_factory=lambda: NO_ROLES)
     taken: frozenset[str] = frozenset()
+    disturbed: frozenset[str] = frozenset()
+    healed_ago_s: float | None = None
 
 
 NO_ROLES: Final[Mapping[str, str]] = MappingProxyType({})

@@ -55,8 +55,8 @@ def choose_other_kinds(test: Test, fields: Collection[str], offered: Set[str]) -
     """
     if any(name in fields for name in ("nemesis", "faults", "scenarios")):
         return ()
-    if custom_faults := test.plan.list_custom_faults():
-        return tuple(custom_faults)
+    if tables := test.plan.list_command_tables():
+        return tuple(tables)
     return CLIENT_KINDS if offered == {CLIENTS} and not test.clients.why_no_proxy else ()
 
 

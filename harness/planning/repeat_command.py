@@ -32,7 +32,7 @@ def repeat_command(plan: Plan) -> str:
     It is run from its file, in the run's directory: see `add_directory`.
     """
     is_printable = all(str(value).isprintable() for value in plan.options.values())
-    if plan.faults is not None or plan.operations is not None or plan.list_custom_faults() or not is_printable:
+    if plan.faults is not None or plan.operations is not None or plan.list_command_tables() or not is_printable:
         return FROM_FILE
     if plan.system.startswith("-"):
         return FROM_FILE  # on a command line, the name from an untrusted plan would be an option, such as --plugin

@@ -168,7 +168,7 @@ def _check_passwords(plan: Plan) -> None:
     """Reject a plan or a command that was copied from a stored run, where its passwords are masked."""
     if any(passwords.MASK in command for command in plan.list_fault_commands()):
         raise PlanError(
-            f"A password in custom_faults is masked as {passwords.MASK}, since no run stores one."
+            f"A password in a fault's command is masked as {passwords.MASK}, since no run stores one."
             " Write it into the plan again, or use a variable such as $DB_PASSWORD."
         )
     for name, value in plan.options.items():

@@ -34,6 +34,7 @@ from splitbrain.harness.products.placeholders import (
     names_own_port,
     reject_typos,
     reject_unknown_ports,
+    without_roles,
 )
 from splitbrain.history.circumstances import ClusterStatus
 from splitbrain.interfaces.conditions import Condition, when_set
@@ -220,7 +221,7 @@ class CustomServer(System):
         system = copy.copy(self)
         system.settings = settings
         system.ports = ports
-        system._fault_commands = plan.list_fault_commands()
+        system._fault_commands = [without_roles(command) for command in plan.list_fault_commands(on="host")]
         settings["commands_on"] = settings["commands_on"] if needs_image else "host"
         local_commands = [*system._list_host_commands("leader", "init", "ready"), *system._fault_commands]
         system.extra_ports = [int(port) for port in HOST_AND_NUMBER.findall(" ".join(local_commands))]

@@ -6,6 +6,7 @@
     {addresses:raft}                         a list with another port
     {addresses:http://{host}:{port}}         a list with this text for each node
     {if-first:TEXT} {unless-first:TEXT}      text for the first node only, or for all others
+    {leader} {follower} {leader:{host}}      in the commands of faults: the name of such a node, or a text for it
 
 Braces have other uses: `${VAR}`, JSON, awk, jq, templates. So a word in braces is rejected only if it resembles a
 placeholder. Those other uses are nearly always quoted, so between quotes only two swapped letters count as a typo.
@@ -16,7 +17,7 @@ from __future__ import annotations
 import difflib
 import re
 import shlex
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from splitbrain.base.errors import PlanError, suggest_name
@@ -30,6 +31,7 @@ NAMES: Final = (*VALUES, *LISTS)
 CLIENT_PORT: Final = "client"
 OPENING: Final = re.compile(r"(?<!\$)\{(" + "|".join((*NAMES, *CONDITIONS)) + r")([:}])")
 PORT_NAME: Final = re.compile(r"[A-Za-z][\w-]*")
+ROLE_OPENING: Final = re.compile(r"(?<!\$)\{(leader|follower)([:}])")
 WORD_IN_BRACES: Final = re.compile(r"(?<![$%{])\{([A-Za-z][\w-]*)\}")
 """Not `${VAR}` of a shell, `%{http_code}` of curl, or `{{name}}` of a template."""
 WORD_BEFORE_COLON: Final = re.compile(r"(?<![$%{])\{([A-Za-z][\w-]*):")
@@ -146,10 +148,31 @@ def has_first_node_variant(command: str) -> bool:
     return any(match[1] in CONDITIONS for match in OPENING.finditer(command))
 
 
-def _find_placeholders(command: str) -> Iterator[_Placeholder]:
+def fill_roles(command: str, roles: Mapping[str, Node], nodes: Sequence[Node]) -> str:
+    """Replace `{leader}` and `{follower}` by the names of these nodes. After a colon, they take what `{first}` does."""
+    for name, argument, start, stop in reversed(list(_find_placeholders(command, ROLE_OPENING))):
+        text = argument or "{node}"
+        node = roles[name]
+        if PORT_NAME.fullmatch(text):
+            text = shlex.quote(format_address(node.host, node.ports[text]))
+        command = command[:start] + fill_placeholders(text, node, nodes) + command[stop:]
+    return command
+
+
+def list_roles(command: str) -> set[str]:
+    """Return which of "leader" and "follower" a command has placeholders for."""
+    return {placeholder.name for placeholder in _find_placeholders(command, ROLE_OPENING)}
+
+
+def without_roles(command: str) -> str:
+    """Replace the roles in a command by `{first}`, so that it can be searched for typos and ports."""
+    return ROLE_OPENING.sub(r"{first\2", command)
+
+
+def _find_placeholders(command: str, opening: re.Pattern[str] = OPENING) -> Iterator[_Placeholder]:
     """Yield the outermost placeholders. Lookalikes such as jq's `{host: .name}` are skipped."""
     position = 0
-    while match := OPENING.search(command, position):
+    while match := opening.search(command, position):
         name, ending = match.groups()
         position = match.end()
         if ending == "}":
@@ -176,8 +199,8 @@ def _takes_argument(name: str, argument: str) -> bool:
     if name in CONDITIONS:
         return True
     if PORT_NAME.fullmatch(argument):
-        return name == "port" or name in LISTS
-    return name in LISTS and any(_find_placeholders(argument))
+        return name == "port" or name not in VALUES
+    return name not in VALUES and any(_find_placeholders(argument))
 
 
 # ── typos ────────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -196,6 +219,14 @@ def reject_typos(flag: str, command: str) -> None:
                 f"{flag}: {{{word}}} is not a placeholder. {advice} To pass it literally, quote it: '{{{word}}}'."
             )
     _reject_wrong_arguments(flag, QUOTED.sub(_mask_quoted_text, command))
+
+
+def reject_role_typos(field: str, command: str) -> None:
+    """Like `reject_typos`, for the command of a fault."""
+    for word in _find_unquoted(without_roles(command)):
+        for role in difflib.get_close_matches(word.lower(), ("leader", "follower"), n=1, cutoff=SIMILARITY_MIN):
+            raise PlanError(f"{field}: {{{word}}} is not a placeholder. Did you mean {{{role}}}?")
+    reject_typos(field, without_roles(command))
 
 
 def reject_unknown_ports(flag: str, command: str, known: Collection[str]) -> None:

@@ -9,6 +9,9 @@ those of the run's own plan.
 
 The healing command is written to the undo log before the fault is injected, and removed once it has succeeded and
 `verify` fails. So it runs however the run ends, or else in `splitbrain cleanup` or the next run.
+
+With `on = "node"`, the commands run in the target's container. They may end its main process, so healing first starts
+the server again. Our own containers end with the run, and need no undo log.
 """
 
 from __future__ import annotations
@@ -17,8 +20,7 @@ import asyncio
 import re
 import secrets
 import shlex
-from collections.abc import Callable, Iterator
-from contextlib import ExitStack
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -26,27 +28,34 @@ from typing import Final, get_args
 
 import msgspec
 
-from splitbrain.base import clock, commands, output, registry, shutdown
+from splitbrain.base import clock, output, redaction, registry, shutdown
 from splitbrain.base.errors import InfrastructureError, PlanError, suggest_name
-from splitbrain.base.shell import KILL_SESSION, ShellCommand
 from splitbrain.base.undo_log import Change, UndoEntry, fingerprint_variables
 from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, NotNow
 from splitbrain.harness.faults.schedule.scenarios import SCENARIOS
 from splitbrain.harness.faults.targets import ClusterView, validate
-from splitbrain.harness.products.placeholders import fill_placeholders, list_port_names, reject_typos
+from splitbrain.harness.planning.test import Test
+from splitbrain.harness.products.custom_server import NO_LEADER, CustomServer
+from splitbrain.harness.products.fault_commands import (
+    CANNOT_RUN,
+    FaultCommand,
+    await_verification,
+    build_command,
+    is_running,
+    shuffle_followers,
+    start_if_exited,
+)
+from splitbrain.harness.products.placeholders import list_port_names, list_roles, reject_role_typos, without_roles
+from splitbrain.history.circumstances import FOLLOWER, LEADER
 from splitbrain.history.faults import WITHOUT_PROOF
-from splitbrain.interfaces.environment_kind import environment_traits
-from splitbrain.interfaces.system import Deployment
 from splitbrain.plan import Plan
-from splitbrain.plan.plan import CustomFault
+from splitbrain.plan.plan import COMMAND_TABLES, CustomFault, FaultCommands
 from splitbrain.verdicts.fault_facts import Effect, Verbs
 
 NAME: Final = re.compile(r"[a-z][a-z0-9]*(-[a-z0-9]+)*")
-POLL_S: Final = 0.02
-VERIFY_POLL_S: Final = 0.2
 TIMEOUT_S_MAX: Final = 3600.0
-CANNOT_RUN: Final = (126, 127)
-"""The exit statuses of a shell that cannot find or start a program."""
+EXIT_S: Final = 0.5
+"""How long a container may take to exit after a command has killed its main process."""
 CANCELLED_INJECT_S: Final = 1.5
 """How long `inject` may continue after the run was cancelled."""
 LATE_EFFECT_S: Final = 10.0
@@ -56,7 +65,7 @@ THIS_PROCESS: Final = secrets.token_hex(8)
 """Unlike a process id, this differs between two containers."""
 TARGET_VARIABLES: Final = ("KUBECONFIG", "DOCKER_HOST", "DOCKER_CONTEXT", "COMPOSE_PROJECT_NAME", "AWS_PROFILE")
 """Variables that choose the system on which common tools act, although no command names them."""
-SPARES_SERVERS: Final = ("partitions", "degrades", "pauses", "shifts clocks", "disturbs clients")
+SPARES_SERVERS: Final = ("partitions", "degrades", "pauses", "shifts clocks", "fails over", "disturbs clients")
 """The effects under which no server may exit. Any other command may kill one, which is then not the server's fault."""
 VERBS: Final = {
     "partitions": Verbs(start=("is isolated", "are isolated"), end=("is connected again", "are connected again")),
@@ -104,44 +113,64 @@ def _build_kind(name: str, custom: CustomFault) -> FaultKind:
     )
 
 
-def check_custom_faults(plan: Plan, system: Deployment) -> None:
-    """Raise `PlanError` if one of the faults that a plan declares cannot work."""
-    for name, custom in plan.list_custom_faults().items():
-        if environment_traits(plan.on).is_simulated:
+def check_fault_commands(test: Test) -> None:
+    """Raise `PlanError` if one of the faults for which a plan has commands cannot work."""
+    plan = test.plan
+    for name, table in plan.list_command_tables().items():
+        if test.environment.is_simulated:
             raise PlanError(f"The fault {name} runs commands, so it cannot run in the simulation: choose another --on.")
-        if not 0 < custom.timeout_s <= TIMEOUT_S_MAX:
-            raise PlanError(f"custom_faults.{name}.timeout_s must be above 0 and at most {TIMEOUT_S_MAX:g}.")
-        if not custom.inject.strip() or not custom.heal.strip():
+        _check_table(name if name in COMMAND_TABLES else f"custom_faults.{name}", table, test)
+    for name, custom in plan.list_custom_faults().items():
+        if custom.on == "host" and not custom.heal.strip():
             raise PlanError(
-                f'custom_faults.{name} needs `inject` and `heal`. If there is nothing to undo: heal = "true".'
+                f"""custom_faults.{name} needs the command 'heal'. If there is nothing to undo: heal = "true"."""
             )
         if custom.target:
             validate(custom.target, plan.node_names())
-        for field, command in custom.list_commands().items():
-            reject_typos(f"custom_faults.{name}.{field}", command)
-            for port in list_port_names(command):
-                if port not in system.ports:
-                    raise PlanError(f"custom_faults.{name}.{field}: {plan.system} has no port {port!r}.")
+    if plan.switchover and not plan.switchover.verify and not _reports_leader(test):
+        raise PlanError("A switchover needs evidence: set the option leader_command, or switchover.verify.")
+
+
+def _check_table(path: str, table: FaultCommands, test: Test) -> None:
+    if not 0 < table.timeout_s <= TIMEOUT_S_MAX:
+        raise PlanError(f"{path}.timeout_s must be above 0 and at most {TIMEOUT_S_MAX:g}.")
+    if table.on == "node" and not test.environment.has_containers:
+        raise PlanError(f'{path}: --on {test.plan.on} has no containers to run commands in. Set {path}.on = "host".')
+    required = {field.name for field in msgspec.structs.fields(table) if field.required}
+    for field, command in table.list_commands().items():
+        if field in required and not command.strip():
+            raise PlanError(f"{path}.{field} is empty.")
+        reject_role_typos(f"{path}.{field}", command)
+        for port in list_port_names(without_roles(command)):
+            if port not in test.system.ports:
+                raise PlanError(f"{path}.{field}: {test.plan.system} has no port {port!r}.")
+
+
+def _reports_leader(test: Test) -> bool:
+    if leader_command := test.plan.options.get("leader_command"):
+        return leader_command != NO_LEADER
+    return test.clients.queries_roles or not isinstance(test.system, CustomServer)
 
 
 # ── injecting and healing ────────────────────────────────────────────────────────────────────────────────────────────
 
 
 class CommandFault:
-    """Runs the commands of one fault on this machine, for each of its nodes. It implements `ChoosesTargets`."""
+    """Runs the commands of one fault for each of its nodes. It implements `ChoosesTargets`."""
 
     def __init__(self, context: FaultContext) -> None:
-        assert context.cluster.members is not None
         self.view = ClusterView()
         self._context = context
-        self._members = context.cluster.members
+        self._cluster = context.cluster
         self._custom = context.plan.list_custom_faults()[context.kind]
         self._changes: list[Change] = []
+        self._roles: dict[str, str | None] = {}  # as of the injection, so that `heal` acts on the same nodes
 
     def choose_targets(self) -> Nodes:
         """Return the target nodes; none if the command is the same for all, and the plan specifies no target."""
         context = self._context
         nodes = context.cluster.nodes
+        self._choose_roles()
         names_no_node = len(nodes) > 1 and len(self._fill(self._custom.inject, nodes)) == 1
         if names_no_node and not self._custom.target:
             return ()
@@ -156,33 +185,80 @@ class CommandFault:
 
     async def inject(self, nodes: Nodes) -> Evidence:
         custom = self._custom
-        deadline_s = asyncio.get_running_loop().time() + custom.timeout_s
-        if failure := await self._record_and_inject(nodes, deadline_s):
+        for node in self._list_entered(nodes):
+            if not await is_running(self._cluster, node):
+                raise NotNow(f"{node} is not running")
+        began_s = asyncio.get_running_loop().time()
+        deadline_s = began_s + custom.timeout_s
+        failure = await self._record_and_inject(nodes, deadline_s)
+        if await self._have_exited(nodes, began_s):  # `inject` may have died with them, and `verify` cannot run
+            return Evidence(f"`inject` ended the server of {' '.join(nodes)}", proven=True)
+        if failure:
             return Evidence(f"`inject` {failure}", proven=False)
         if not custom.verify:
             text = "`inject` succeeded; the plan has no `verify`"
             return Evidence(text, proven=True, figures={WITHOUT_PROOF: True})
-        if failure := await _await_verification(
+        if failure := await await_verification(
             self._fill(custom.verify, nodes), deadline_s, lambda status: status == 0
         ):
             return Evidence(f"`inject` succeeded, but after {custom.timeout_s:g} s `verify` {failure}", proven=False)
         return Evidence("`inject` and `verify` succeeded", proven=True)
 
     async def heal(self, nodes: Nodes) -> Evidence:
-        """Raises `UndoError` if that fails, so that the fault stays active and is healed again.
+        """Start the servers that have exited, and run `heal`.
 
-        The commands run on threads, so cancelling the run does not interrupt them.
+        The undo log's commands run on threads, so cancelling the run does not interrupt them.
+
+        Raises:
+            InfrastructureError: That failed, so the fault stays active and is healed again.
         """
-        await asyncio.gather(*(asyncio.to_thread(change.undo) for change in self._changes))
-        if not self._custom.verify:
-            return Evidence("`heal` succeeded", proven=True)
-        return Evidence("`heal` succeeded, and `verify` no longer does", proven=True)
+        custom = self._custom
+        entered = self._list_entered(nodes)
+        if held := self.view.held.intersection(entered):
+            raise NotNow(f"another fault holds {' '.join(sorted(held))}")
+        steps = [f"{node} was started again" for node in entered if await start_if_exited(self._cluster, node)]
+        if self._changes:
+            await asyncio.gather(*(asyncio.to_thread(change.undo) for change in self._changes))
+        else:
+            await _heal(self._fill(custom.heal, nodes), self._fill(custom.verify, nodes), custom.timeout_s)
+        if custom.heal:
+            steps.append("`heal` succeeded")
+        if custom.verify:
+            steps.append("`verify` no longer succeeds")
+        return Evidence(", and ".join(steps) or "nothing to undo", proven=True)
 
-    def _fill(self, command: str, nodes: Nodes) -> list[str]:
+    def _choose_roles(self) -> None:
+        """Choose the leader and a follower if a command names one. Raises `NotNow` if there is none."""
+        if not list_roles(" ".join(self._custom.list_commands().values())):
+            return
+        if self.view.leader is None:
+            raise NotNow("no leader is known")
+        followers = shuffle_followers(self._context, self.view)
+        self._roles = {LEADER: self.view.leader, FOLLOWER: next(iter(followers), None)}
+        for command in self._custom.list_commands().values():
+            self._fill(command, ())  # raises now, before anything is changed
+
+    def _list_entered(self, nodes: Nodes) -> Nodes:
+        """Return the nodes inside which the commands run."""
+        return nodes if self._custom.on == "node" else ()
+
+    async def _have_exited(self, nodes: Nodes, since_s: float) -> bool:
+        """Whether the commands run inside these nodes, and all their servers have exited."""
+        if not self._list_entered(nodes):
+            return False
+        await asyncio.sleep(EXIT_S)
+        await asyncio.gather(*map(self._cluster.notice_exits, nodes))
+        return {each.node for each in self._cluster.list_exits() or () if each.noticed_s >= since_s}.issuperset(nodes)
+
+    def _fill(self, text: str, nodes: Nodes) -> list[FaultCommand]:
         """Return the command for each of these nodes, without repetitions. Without nodes, return that of the first."""
-        members = self._members
-        chosen = [members[node] for node in nodes] or members.nodes[:1]
-        return list(dict.fromkeys(fill_placeholders(command, node, members.nodes) for node in chosen))
+        if not text:
+            return []
+        filled = []
+        for node in nodes or self._cluster.nodes[:1]:
+            inside = node if self._custom.on == "node" else None
+            filled.append(build_command(self._cluster, text, node, self._roles, inside=inside))
+        return list(dict.fromkeys(filled))
 
     async def _record_and_inject(self, nodes: Nodes, deadline_s: float) -> str:
         """Run `inject`, and return as `_run_all` does. Until it ends, the undo log has a second, delayed `heal`."""
@@ -214,12 +290,22 @@ class CommandFault:
         variables = fingerprint_variables(f"{custom.heal}\n{custom.verify}", TARGET_VARIABLES)
         details = {"directory": directory, "timeout_s": str(custom.timeout_s), "process": THIS_PROCESS}
         for heal in self._fill(custom.heal, nodes):
+            if heal.node is not None:
+                continue
             healed = [node for node in nodes if self._fill(custom.heal, [node]) == [heal]]
-            verify_commands = self._fill(custom.verify, healed) if custom.verify else []
-            texts = {"heal": heal} | {f"verify {number}": command for number, command in enumerate(verify_commands)}
-            is_list = any(separator in heal for separator in (";", "\n", "||"))  # `&&` would guard only its first part
-            remedy = f"cd {shlex.quote(directory)} && " + (f"({heal}\n)" if is_list else heal)
-            yield UndoEntry("fault", self._context.kind, remedy, details, texts, variables)
+            verify_commands = enumerate(self._fill(custom.verify, healed))
+            texts = {"heal": heal.text} | {f"verify {number}": command.text for number, command in verify_commands}
+            location = {"container": heal.container} if heal.container else {}
+            remedy = _format_remedy(heal, directory)
+            yield UndoEntry("fault", self._context.kind, remedy, details | location, texts, variables)
+
+
+def _format_remedy(heal: FaultCommand, directory: str) -> str:
+    """Return the command with which the user can heal a fault by hand."""
+    if heal.container:  # once the command is quoted, its passwords are harder to find
+        return replace(heal, text=redaction.redact_command(heal.text)).host_text
+    is_list = any(separator in heal.text for separator in (";", "\n", "||"))  # `&&` would guard only its first part
+    return f"cd {shlex.quote(directory)} && " + (f"({heal.text}\n)" if is_list else heal.text)
 
 
 def heal_fault(entry: UndoEntry) -> bool:
@@ -235,23 +321,30 @@ def heal_fault(entry: UndoEntry) -> bool:
     # In the run itself, a `verify` that cannot start is an error in the plan, which its report names. Elsewhere, it
     # shows that a tool is missing, which `heal` may need too.
     in_effect = (0,) if is_same_process else (0, *CANNOT_RUN)
-    heal, *verify_commands = entry.commands.values()
-    # Only the run itself knows the secrets that the commands may print.
-    shell = partial(ShellCommand, directory=entry.details["directory"], quotes_output=is_same_process)
-    timeout_s = float(entry.details["timeout_s"])
-
-    async def run_commands() -> None:
-        deadline_s = asyncio.get_running_loop().time() + timeout_s
-        status, description = await _run(shell(heal), deadline_s, dies_with_us=False)
-        if status != 0:
-            raise InfrastructureError(f"`heal` {description}.")
-        if failure := await _await_verification(
-            verify_commands, deadline_s, lambda status: status not in in_effect, shell
-        ):
-            raise InfrastructureError(f"`heal` succeeded, but after {timeout_s:g} s `verify` {failure}.")
-
-    asyncio.run(run_commands())
+    build = partial(
+        FaultCommand,
+        container=entry.details.get("container", ""),
+        directory=entry.details["directory"],
+        keeps_output=is_same_process,  # only the run itself knows the secrets that the commands may print
+    )
+    heal, *verify_commands = map(build, entry.commands.values())
+    asyncio.run(_heal([heal], verify_commands, float(entry.details["timeout_s"]), in_effect))
     return not is_second_heal
+
+
+async def _heal(
+    heal_commands: Sequence[FaultCommand],
+    verify_commands: Sequence[FaultCommand],
+    timeout_s: float,
+    in_effect: Collection[int] = (0,),
+) -> None:
+    """Run `heal`, and wait until the status of `verify` is not one of `in_effect`. Raises `InfrastructureError`."""
+    deadline_s = asyncio.get_running_loop().time() + timeout_s
+    if failure := await _run_all(heal_commands, deadline_s, dies_with_us=False):
+        raise InfrastructureError(f"`heal` {failure}.")
+    if failure := await await_verification(verify_commands, deadline_s, lambda status: status not in in_effect):
+        healing = "`heal` succeeded, but" if heal_commands else "There is no `heal`, and"
+        raise InfrastructureError(f"{healing} after {timeout_s:g} s `verify` {failure}.")
 
 
 def _wait_for_late_effect(until_unix_s: float) -> None:
@@ -264,49 +357,7 @@ def _wait_for_late_effect(until_unix_s: float) -> None:
         clock.sleep_s(seconds)
 
 
-async def _run_all(texts: list[str], deadline_s: float) -> str:
+async def _run_all(commands: Sequence[FaultCommand], deadline_s: float, *, dies_with_us: bool = True) -> str:
     """Run commands concurrently, and report how the first one failed; "" if all succeeded."""
-    results = await asyncio.gather(*(_run(ShellCommand(text), deadline_s, dies_with_us=True) for text in texts))
-    return next((description for status, description in results if status != 0), "")
-
-
-async def _await_verification(
-    texts: list[str],
-    deadline_s: float,
-    is_expected: Callable[[int], bool],
-    shell: Callable[[str], ShellCommand] = ShellCommand,
-) -> str:
-    """Repeat each command until its exit status is the expected one. Return how one ended instead; "" if none did."""
-    loop = asyncio.get_running_loop()
-
-    async def repeat(text: str) -> str:
-        last_description = ""
-        while True:
-            status, description = await _run(shell(text), deadline_s, dies_with_us=True)
-            if status is None:
-                return last_description or description
-            if is_expected(status):
-                return ""
-            if status in CANNOT_RUN or loop.time() + VERIFY_POLL_S >= deadline_s:
-                return description
-            last_description = description
-            await asyncio.sleep(VERIFY_POLL_S)
-
-    failures = await asyncio.gather(*map(repeat, texts))
-    return next(filter(None, failures), "")
-
-
-async def _run(command: ShellCommand, deadline_s: float, *, dies_with_us: bool) -> tuple[int | None, str]:
-    """Return a command's exit status, or None if it was killed at the deadline, and a clause about its end.
-
-    Args:
-        dies_with_us: Whether it is killed if this process is. An injection must not finish after `cleanup` has run.
-    """
-    loop = asyncio.get_running_loop()
-    with command, ExitStack() as stack:
-        if dies_with_us:
-            watchdog = commands.start_watchdog(KILL_SESSION, str(command.process.pid))
-            stack.callback(commands.cancel_watchdog, watchdog)
-        while command.process.poll() is None and loop.time() < deadline_s:  # noqa: ASYNC110 - a process cannot be awaited
-            await asyncio.sleep(POLL_S)
-        return command.process.returncode, command.describe()
+    endings = await asyncio.gather(*(command.run(deadline_s, dies_with_us=dies_with_us) for command in commands))
+    return next((ending.describe() for ending in endings if ending.status != 0), "")

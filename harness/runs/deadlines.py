@@ -53,7 +53,10 @@ def _limit_slow_faults_s(plan: Plan) -> float:
 
 
 def _find_slowest_fault_s(plan: Plan) -> float:
-    return max((find_fault(kind).timeout_s for kind in plan.nemesis), default=0.0)
+    timeouts_s = [find_fault(kind).timeout_s for kind in plan.nemesis]
+    if plan.switchover:
+        timeouts_s.append(2 * plan.switchover.timeout_s)  # after a refusal, it proposes another follower
+    return max(timeouts_s, default=0.0)
 
 
 @asynccontextmanager

@@ -28,7 +28,7 @@ from splitbrain.harness.planning.resolve import Survey, resolve
 from splitbrain.harness.planning.selection import Selection, fill_in_options, find_system, select
 from splitbrain.harness.planning.test import Test
 from splitbrain.harness.products.custom_server import CustomServer
-from splitbrain.harness.runs.custom_faults import check_custom_faults, declare_custom_faults
+from splitbrain.harness.runs.custom_faults import check_fault_commands, declare_custom_faults
 from splitbrain.harness.runs.plan_secrets import register_ambient_secrets, register_secrets
 from splitbrain.harness.runs.upgrade import check_upgrade
 from splitbrain.interfaces.environment_kind import (
@@ -74,7 +74,7 @@ def prepare_test(
     environment.system = selection.system
     test = replace(resolve(selection, _survey(environment, selection)), base_image=base_image)
 
-    check_custom_faults(test.plan, test.system)
+    check_fault_commands(test)
     check_upgrade(test)
     environment.check_options(test.system, test.plan.options)
     with _suggesting_options(test):
@@ -151,7 +151,7 @@ def _check_environment(test: Test) -> None:
             raise InfrastructureError(f"Cannot start the {plan.on} environment: {reason}.")
         if plan.nemesis or plan.watch_files:
             lacking = environment.find_unavailable(plan.options)
-    validate_faults(plan, environment.faults | system_faults(test.system), lacking)
+    validate_faults(plan, environment.faults | system_faults(test.system, plan), lacking)
     check_lists(plan, test.system, test.clients.operations, observed=test.environment.is_simulated)
 
 

@@ -92,7 +92,9 @@ class SetUp:
 
         holders = Holders(plan.find_home_node)
         head_start_s = HEAD_START_S if clients_burst_at_faults(self.test, script) else 0.0
-        nemesis = FaultNemesis(plan, script.faults, cluster, leaders.cluster_status, holders.node, head_start_s)
+        nemesis = FaultNemesis(
+            plan, script.faults, cluster, leaders.cluster_status, holders.node, head_start_s, leaders.query
+        )
         first_leader = (await self.test.cluster_status(cluster)).leader if script.has_triggers else None
 
         recorder = self._open_history()

@@ -39,14 +39,12 @@ class ShellCommand:
 
     Args:
         directory: Its working directory; None for that of this process.
-        quotes_output: Whether `describe` includes the last line that it printed.
 
     Raises:
         InfrastructureError: On entry, if no shell can be started there.
     """
 
-    def __init__(self, text: str, directory: str | None = None, *, quotes_output: bool = True) -> None:
-        self._quotes_output = quotes_output
+    def __init__(self, text: str, directory: str | None = None) -> None:
         self._text = text
         self._directory = directory
 
@@ -81,13 +79,14 @@ class ShellCommand:
             return self.process.wait(timeout_s)
         return None
 
-    def describe(self) -> str:
-        """Describe how it ended, as in "exited with status 1: no such pod". Passwords are masked."""
-        status = self.process.poll()
-        ending = "did not end in time" if status is None else f"exited with status {status}"
-        if not self._quotes_output:
-            return ending
+    def read_output(self) -> str:
+        """Return the end of what it has printed."""
         size = os.fstat(self._output.fileno()).st_size
-        tail = os.pread(self._output.fileno(), TAIL_BYTES, max(0, size - TAIL_BYTES)).decode(errors="replace")
-        last_line = redaction.redact(redaction.redact_command(tail.strip().rpartition("\n")[2]))
-        return f"{ending}: {last_line[-QUOTE_MAX:]}" if last_line else ending
+        return os.pread(self._output.fileno(), TAIL_BYTES, max(0, size - TAIL_BYTES)).decode(errors="replace")
+
+
+def describe_ending(status: int | None, output: str) -> str:
+    """Describe how a command ended, as in "exited with status 1: no such pod". Passwords are masked."""
+    ending = "did not end in time" if status is None else f"exited with status {status}"
+    last_line = redaction.redact(redaction.redact_command(output.strip().rpartition("\n")[2]))
+    return f"{ending}: {last_line[-QUOTE_MAX:]}" if last_line else ending

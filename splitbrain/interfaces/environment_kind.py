@@ -153,6 +153,7 @@ class EnvironmentKind:
         is_remote: Nodes are other machines. The user lists them, and their clocks may differ from ours.
         attaches: The servers are running already, so the environment does not start them.
         may_have_users: The servers may serve others too, so they get large values only if the user asks for that.
+        has_containers: Each node is a container, in which the commands of faults can run.
     """
 
     summary: str
@@ -164,6 +165,7 @@ class EnvironmentKind:
     is_remote: bool = False
     attaches: bool = False
     may_have_users: bool = False
+    has_containers: bool = False
 
     def __call__(self, seed: int, base_image: str | None) -> Environment:
         available = {"seed": seed, "base_image": base_image}

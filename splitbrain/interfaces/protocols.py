@@ -28,7 +28,7 @@ from splitbrain.base.errors import InfrastructureError
 from splitbrain.history.op import Op
 from splitbrain.history.servers import Overrun, ServerExit
 from splitbrain.interfaces.conditions import Condition
-from splitbrain.interfaces.product_protocol import Image, Members
+from splitbrain.interfaces.product_protocol import Image, Members, Node
 from splitbrain.plan.plan import Service
 from splitbrain.plan.script import FileOperation, Trigger
 from splitbrain.randomness.streams import Random, Streams
@@ -724,6 +724,14 @@ class Simulated(Protocol):
     @property
     def port(self) -> int:
         """Where each simulated node listens."""
+
+
+@runtime_checkable
+class SwitchesOver(Protocol):
+    """A system whose leader hands over to a follower on request."""
+
+    def switch_over(self, leader: Node, follower: Node) -> Any:
+        """Ask the leader to hand over, and raise if it refuses. It may be a coroutine or a plain function."""
 
 
 @runtime_checkable

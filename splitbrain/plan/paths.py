@@ -16,6 +16,7 @@ from urllib.parse import quote, unquote
 from splitbrain.base import system_files
 
 FILE_OPTIONS: Final = ("compose_file", "machines_file", "ssh_key", "ssh_config", "known_hosts")
+FAULT_COMMANDS: Final = ("inject", "heal", "verify", "command")
 ROOT_MARK: Final = "/./"
 """As for rsync, `db/./src/server.py` in `server_files` is copied to `src/server.py`."""
 _URL: Final = re.compile(r"[\w+.-]+://")
@@ -44,8 +45,8 @@ def resolve_paths(fields: dict[str, Any], directory: Path) -> None:
         elif name in commands:
             fields["options"][name] = _resolve_command(value, directory)
 
-    for fault in _select(fields.get("custom_faults"), dict).values():
-        texts = {name: text for name, text in _select(fault, str).items() if name in ("inject", "heal", "verify")}
+    for fault in _list_local_faults(fields):
+        texts = {name: text for name, text in _select(fault, str).items() if name in FAULT_COMMANDS}
         if _needs_directory(" ".join(texts.values()), directory):  # they may share a file that `inject` creates
             fault.update({name: _run_in(directory, text) for name, text in texts.items() if text})
 
@@ -53,6 +54,12 @@ def resolve_paths(fields: dict[str, Any], directory: Path) -> None:
 def _select(table: object, kind: type) -> dict[str, Any]:
     """Return the entries of a table whose values have this type."""
     return {name: value for name, value in table.items() if isinstance(value, kind)} if isinstance(table, dict) else {}
+
+
+def _list_local_faults(fields: dict[str, Any]) -> list[dict[str, Any]]:
+    """Return the tables whose fault commands run on this machine. Only those of custom faults do so by default."""
+    custom = [table for table in _select(fields.get("custom_faults"), dict).values() if table.get("on") != "node"]
+    return custom + [table for table in _select(fields, dict).values() if table.get("on") == "host"]
 
 
 def _list_local_commands(options: dict[str, str], environment: object) -> list[str]:

@@ -11,7 +11,7 @@ import re
 import shlex
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Annotated, Any, Final
+from typing import Annotated, Any, ClassVar, Final, Literal, Self
 
 import msgspec
 
@@ -35,6 +35,7 @@ AUTO_TARGET: Final = "auto"
 TABLES: Final = ("options", "thresholds", "world")
 """The fields that hold several settings."""
 NAME_MAX: Final = 120
+COMMAND_TIMEOUT_S: Final = 30.0
 MOVE_FIELD: Final = "It is a field of the plan: move its line above [options]."
 COMPOSE_FILES: Final = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 """The names that Compose looks for, in its order. The first is our default."""
@@ -78,33 +79,63 @@ class Service(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=T
         return self.is_hit and not self.is_called
 
 
-class CustomFault(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True, omit_defaults=True):
+class FaultCommands(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True, omit_defaults=True):
+    """A table of the plan with the shell commands of a fault. They may have placeholders such as {node}.
+
+    Attributes:
+        on: Where they run: in a node's container, or on this machine.
+        timeout_s: How long one may take, including verification.
+    """
+
+    command_fields: ClassVar[tuple[str, ...]] = ()
+    on: Literal["node", "host"] = "node"
+    timeout_s: float = COMMAND_TIMEOUT_S
+
+    def list_commands(self) -> dict[str, str]:
+        """Return its commands by the name of their field."""
+        return {field: getattr(self, field) for field in self.command_fields}
+
+    def masked(self) -> Self:
+        """Return it with the passwords in its commands masked."""
+        masked_commands = {field: passwords.mask(command) for field, command in self.list_commands().items()}
+        return msgspec.structs.replace(self, **masked_commands)
+
+
+class CustomFault(FaultCommands, frozen=True, kw_only=True):
     """A fault type that shell commands inject and heal (`runs/custom_faults.py`).
 
     Attributes:
-        inject, heal: The commands. They run on this machine, and may have placeholders such as {node}.
+        inject, heal: The commands. Inside a node, `heal` is optional.
         verify: A command that succeeds while the fault is in force, and only then; "" if there is none.
         target: The nodes that it always targets, regardless of the plan's target; "" for none.
         effect, summary: As in `FaultFacts`.
-        timeout_s: How long `inject` or `heal` may take, including verification.
     """
 
+    command_fields = ("inject", "heal", "verify")
     inject: str
-    heal: str
+    heal: str = ""
     verify: str = ""
     target: str = ""
     effect: str = "other"
     summary: str = ""
-    timeout_s: float = 30.0
+    on: Literal["node", "host"] = "host"
 
-    def list_commands(self) -> dict[str, str]:
-        """Return its commands by the name of their field."""
-        return {"inject": self.inject, "heal": self.heal, "verify": self.verify}
 
-    def masked(self) -> CustomFault:
-        """Return it with the passwords in its commands masked."""
-        masked_commands = {field: passwords.mask(command) for field, command in self.list_commands().items()}
-        return msgspec.structs.replace(self, **masked_commands)
+class SwitchoverCommands(FaultCommands, frozen=True, kw_only=True):
+    """The commands of the fault `switchover` (`products/switchover.py`).
+
+    Attributes:
+        command: Asks the leader to hand over.
+        verify: Fails before the switchover, and succeeds after it; "" if the system reports its leader.
+    """
+
+    command_fields = ("command", "verify")
+    command: str
+    verify: str = ""
+
+
+COMMAND_TABLES: Final[Mapping[str, type[FaultCommands]]] = {"switchover": SwitchoverCommands}
+"""The built-in fault types whose commands a plan may give, in a field of the same name."""
 
 
 class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
@@ -143,6 +174,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
             the system's guarantee table. Empty for strict serializability.
         faults: An explicit list of faults, instead of random ones. It overwrites `nemesis` with their types.
         custom_faults: Fault types that the user's commands inject, by name. If unset, it does not affect the digest.
+        switchover: The commands of the fault with this name, instead of the system's own API.
         operations: An explicit list of client operations, including final reads, instead of the workload's.
         stop_on_violation: Whether the main phase ends when a checker finds a violation in the history so far.
         watch_files: Whether to count the servers' file system calls by phase, even without crash points.
@@ -177,6 +209,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
     level: str = ""
     faults: tuple[PlannedFault, ...] | None = None
     custom_faults: dict[str, CustomFault] | msgspec.UnsetType = msgspec.UNSET
+    switchover: SwitchoverCommands | msgspec.UnsetType = msgspec.UNSET
     operations: tuple[PlannedOp, ...] | None = None
     stop_on_violation: bool = False
     watch_files: bool = False
@@ -214,9 +247,15 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
         """Return `custom_faults`; {} if it is unset."""
         return {} if self.custom_faults is msgspec.UNSET else self.custom_faults
 
-    def list_fault_commands(self) -> list[str]:
-        """Return the commands of all its custom faults."""
-        return [command for own in self.list_custom_faults().values() for command in own.list_commands().values()]
+    def list_command_tables(self) -> dict[str, FaultCommands]:
+        """Return the custom faults and the `COMMAND_TABLES` that are set, by the name of their fault type."""
+        built_in = {name: table for name in COMMAND_TABLES if (table := getattr(self, name))}
+        return {**self.list_custom_faults(), **built_in}
+
+    def list_fault_commands(self, on: str = "") -> list[str]:
+        """Return the commands of all these tables, or only those that run `on` the "host" or a "node"."""
+        tables = [table for table in self.list_command_tables().values() if on in ("", table.on)]
+        return [command for table in tables for command in table.list_commands().values()]
 
     def find_fault_passwords(self) -> list[str]:
         """Return the passwords in these commands."""
@@ -282,7 +321,8 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
             plan = msgspec.structs.replace(plan, options=self.options | masked_options)
         if self.find_fault_passwords():
             custom_faults = {name: own.masked() for name, own in self.list_custom_faults().items()}
-            plan = msgspec.structs.replace(plan, custom_faults=custom_faults)
+            built_in = {name: table.masked() for name in COMMAND_TABLES if (table := getattr(self, name))}
+            plan = msgspec.structs.replace(plan, custom_faults=custom_faults or self.custom_faults, **built_in)
         return plan
 
     def to_json(self) -> bytes:
@@ -423,14 +463,14 @@ def _describe_error(error: str) -> str:
         if actual == "str" and re.fullmatch(r"faults(\[\d+\])?", field):  # as in `--nemesis kill`
             return "the field 'faults' lists individual faults with their times. List fault types in 'nemesis'."
         return f"the field {field!r} must be {expected}, not {actual}."
-    own_field = re.fullmatch(
-        r"Object (contains unknown|missing required) field `(.+?)` - at `\$\.custom_faults.*`", error
-    )
-    if own_field is not None:
-        problem, field = own_field.groups()
+    tables: dict[str, type[FaultCommands]] = {"custom_faults": CustomFault, **COMMAND_TABLES}
+    own_field = re.fullmatch(r"Object (contains unknown|missing required) field `(.+?)` - at `\$\.(\w+).*`", error)
+    if own_field is not None and own_field[3] in tables:
+        problem, field, table = own_field.groups()
+        subject = f"the table {table!r}" if table in COMMAND_TABLES else f"a fault in {table!r}"
         if problem == "missing required":
-            return f"each fault in 'custom_faults' needs the command {field!r}."
-        return f"a fault in 'custom_faults' has no field {field!r}.{suggest_name(field, CustomFault.__struct_fields__)}"
+            return f"{subject} needs the command {field!r}."
+        return f"{subject} has no field {field!r}.{suggest_name(field, tables[table].__struct_fields__)}"
     unknown_field = re.fullmatch(r"Object contains unknown field `(.+?)`(?: - at `\$\.(thresholds)`)?", error)
     if unknown_field is not None:
         field, is_in_thresholds = unknown_field.groups()

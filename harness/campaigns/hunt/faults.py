@@ -23,7 +23,8 @@ def choose_kinds(test: Test, user_fields: Collection[str], *, uses_scenarios: bo
         lasts = kind.damage == "permanent" or kind.changes_members
         # Only a background fault spares a majority. And servers that the user already runs must not be changed.
         is_too_harmful = lasts and (not uses_scenarios or test.environment.attaches)
-        may_change_users_data = bool(kind.system) and test.environment.attaches  # as a compaction does
+        is_built_in = bool(kind.system_needs) and name not in test.plan.list_command_tables()
+        may_change_users_data = is_built_in and test.environment.attaches  # as a compaction does
         if not reason and not is_too_harmful and not may_change_users_data and not kind.is_tailored:
             kinds.append(name)
     if (test.plan.nodes == 1 or not uses_scenarios) and not keeps_data(test):
@@ -49,7 +50,7 @@ def describe_missing_kinds(test: Test) -> list[str]:
 def _find_blockers(test: Test) -> dict[str, str]:
     """Return for each fault type that suits a test's system and size why it cannot be injected; "" if it can."""
     environment = test.build_environment()
-    of_system = system_faults(test.system)
+    of_system = system_faults(test.system, test.plan)
     lacking = environment.find_unavailable(test.plan.options) if isinstance(environment, Tunable) else {}
     obstacles = {}
     own_kinds = {name: find_fault(name) for name in test.plan.list_custom_faults()}

@@ -82,7 +82,7 @@ def run_faults(
 IMPOSSIBLE = {("partition", "all"), ("reset", "all"), ("port", "all")}
 ALL_KINDS = [
     (kind, target)
-    for kind in sorted(general_faults().keys() - {"membership", *CONNECTION_KINDS.split()})
+    for kind in sorted(general_faults().keys() - {"membership", "switchover", *CONNECTION_KINDS.split()})
     for target in ("n2", "all", "n1,n3")
     if (kind, target) not in IMPOSSIBLE
 ]

@@ -27,7 +27,9 @@ from tests.support.oracle.single_faults import SingleFaults
 pytestmark = [pytest.mark.docker, pytest.mark.loop]
 
 TRACED = {"disk-error", "disk-lying-fsync", "disk-failed-write", "disk-failed-sync"}
-KINDS = sorted(general_faults().keys() - {"membership", "corrupt", "freeze", *CONNECTION_KINDS.split()} - TRACED)
+KINDS = sorted(
+    general_faults().keys() - {"membership", "switchover", "corrupt", "freeze", *CONNECTION_KINDS.split()} - TRACED
+)
 """Membership is the store's (test_docker_store_faults.py); a damaged counter does not start again, and syncs only when
 it starts (see test_faults_take_effect.py)."""
 DATA = "/var/lib/splitbrain/disk/data"

@@ -88,7 +88,7 @@ def missing() -> dict[str, str]:
     return {finding.capability: finding.detail for finding in examine_docker() if not finding.available}
 
 
-@pytest.mark.parametrize("kind", gate_or_torture(general_faults(), IN_GATE))
+@pytest.mark.parametrize("kind", gate_or_torture(sorted(general_faults().keys() - {"switchover"}), IN_GATE))
 @pytest.mark.real_time
 def test_a_run_under_one_fault_verifies_it_and_satisfies_every_guarantee(
     kind: str, runs: Runs, missing: dict[str, str]
