@@ -135,7 +135,10 @@ def _validate_needs(plan: Plan, name: str, offered: Set[str], lacking: Mapping[s
     # Whole fault interfaces sort first: if one is missing, that explains why its capabilities are missing too.
     missing = sorted(kind.needs - offered, key=lambda need: (need not in INTERFACES, need))
     if "membership" in missing:
-        raise PlanError(f"{plan.system} does not support membership changes, which the fault {name} needs.")
+        raise PlanError(
+            f"{plan.system} does not support membership changes, which the fault {name} needs."
+            ' Add to the plan: membership = { remove = "…", add = "…" }.'
+        )
     if "switchover" in missing:
         raise PlanError(f'{plan.system} has no built-in switchover. Add to the plan: switchover = {{ command = "…" }}.')
     if missing and kind.system and missing[0] == f"system {kind.system}":

@@ -8,19 +8,20 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
-from splitbrain.base import registry
 from splitbrain.base.errors import InfrastructureError
-from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, NotNow
+from splitbrain.harness.faults.fault import Evidence, Nodes, NotNow
 from splitbrain.interfaces.protocols import ChangesMembers, Cluster
 
 WAIT_S: Final = 10.0
+"""How long an accepted removal may take."""
 POLL_S: Final = 0.2
 
 
 class Membership:
-    """Removes one node; healing it adds the node again."""
+    """Removes one node; healing it adds the node again, within `rejoin_s`."""
 
-    def __init__(self, cluster: Cluster, system: ChangesMembers) -> None:
+    def __init__(self, cluster: Cluster, system: ChangesMembers, rejoin_s: float) -> None:
+        self._rejoin_s = rejoin_s
         self._cluster = cluster
         self._system = system
 
@@ -48,12 +49,12 @@ class Membership:
         """Add the node, and retry until a leader accepts that.
 
         Raises:
-            InfrastructureError: The node is still not a member after WAIT_S.
+            InfrastructureError: The node is still not a member after `rejoin_s`.
         """
         node = nodes[0]
         rejection = None
         loop = asyncio.get_running_loop()
-        deadline_s = loop.time() + WAIT_S
+        deadline_s = loop.time() + self._rejoin_s
         while loop.time() < deadline_s:
             members = await self._system.members(self._cluster)
             if members is not None:  # there is a leader
@@ -62,19 +63,3 @@ class Membership:
                 rejection = await self._system.add_node(self._cluster, node)
             await asyncio.sleep(POLL_S)
         raise InfrastructureError(f"{node} could not be added again: {rejection or 'there is no leader'}.")
-
-
-def _make_membership(context: FaultContext) -> Membership:
-    return Membership(context.cluster, registry.load("systems", context.plan.system))
-
-
-MEMBERSHIP: Final = FaultKind(
-    "remove nodes from the cluster and add them again",
-    needs={"membership"},
-    make=_make_membership,
-    slot="members",
-    damage="while recovering",  # a server that is started to join again may still learn of its removal
-    noun="membership change",
-    real_event="An operator removes a node, and later adds it again.",
-    differs="The node keeps its name and its address.",
-)

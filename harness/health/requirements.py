@@ -416,7 +416,8 @@ def _need_proven_faults(run: RecordedRun) -> Iterator[CoverageGap]:
 def _find_error(run: RecordedRun, fault: FaultWindow, verb: str) -> str:
     """Return the error that ended the "start" or the "stop" of a fault; "" if there is none."""
     for op in run.history.fault_events:
-        if op.type == "info" and op.f == f"{verb}-{fault.kind}" and op.error and fault.overlaps(op.index, op.index):
+        is_unfinished = op.type == "info" or (verb == "stop" and fault.stop_index is None)
+        if is_unfinished and op.f == f"{verb}-{fault.kind}" and op.error and fault.overlaps(op.index, op.index):
             return op.error
     return ""
 

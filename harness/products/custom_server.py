@@ -108,6 +108,12 @@ def find_named_node(output: str, names: Mapping[str, Sequence[str]]) -> str | No
     >>> find_named_node('{"leader": "http://10.0.0.12:2380"}', names)
     'n2'
     """
+    named_nodes = find_named_nodes(output, names)
+    return named_nodes.pop() if len(named_nodes) == 1 else None
+
+
+def find_named_nodes(output: str, names: Mapping[str, Sequence[str]]) -> set[str]:
+    """Return all nodes that a command's output names."""
     uses = Counter(name for aliases in names.values() for name in set(aliases))  # nodes may share a host
     named_nodes = set()
     for node, aliases in names.items():
@@ -115,7 +121,7 @@ def find_named_node(output: str, names: Mapping[str, Sequence[str]]) -> str | No
             as_whole_word = rf"(?<![\w.-]){re.escape(name)}(?![\w-])"
             if uses[name] == 1 and re.search(as_whole_word, output):
                 named_nodes.add(node)
-    return named_nodes.pop() if len(named_nodes) == 1 else None
+    return named_nodes
 
 
 class CustomServer(System):
@@ -357,7 +363,7 @@ class CustomServer(System):
             (text, container): asyncio.create_task(_run("--leader-command", text, LEADER_COMMAND_TIMEOUT_S, container))
             for text, container in dict.fromkeys(commands.values())
         }
-        names = _list_names(members, cluster.aliases)
+        names = list_names(members, cluster.aliases)
         answers: dict[str, str] = {}
         output = ""
         pending = set(tasks.values())
@@ -464,7 +470,7 @@ def _has_majority(answers: Mapping[str, str], node_count: int) -> bool:
     return 2 * max(votes.values(), default=0) > node_count
 
 
-def _list_names(members: Members, aliases: Mapping[str, Sequence[str]]) -> dict[str, list[str]]:
+def list_names(members: Members, aliases: Mapping[str, Sequence[str]]) -> dict[str, list[str]]:
     """List, for each node, the names by which a command's output may refer to it."""
     all_aliases = {alias for node_aliases in aliases.values() for alias in node_aliases}
     names = {}

@@ -23,6 +23,8 @@ from splitbrain.interfaces.protocols import Cluster
 
 POLL_S: Final = 0.02
 VERIFY_POLL_S: Final = 0.2
+STEADY_S: Final = 1.5
+"""How long a restarted server must stay up. One that cannot rejoin its cluster exits soon after its start."""
 CANNOT_RUN: Final = (126, 127)
 """The exit statuses of a shell that cannot find or start a program."""
 

@@ -6,6 +6,7 @@
     {addresses:raft}                         a list with another port
     {addresses:http://{host}:{port}}         a list with this text for each node
     {if-first:TEXT} {unless-first:TEXT}      text for the first node only, or for all others
+    {if-wiped:TEXT} {unless-wiped:TEXT}      likewise for a node that a membership change has wiped
     {leader} {follower} {leader:{host}}      in the commands of faults: the name of such a node, or a text for it
 
 Braces have other uses: `${VAR}`, JSON, awk, jq, templates. So a word in braces is rejected only if it resembles a
@@ -26,7 +27,7 @@ from splitbrain.interfaces.product_protocol import Node
 
 VALUES: Final = ("node", "host", "port", "data", "number")
 LISTS: Final = ("peers", "addresses", "others", "each", "first")
-CONDITIONS: Final = ("if-first", "unless-first")
+CONDITIONS: Final = ("if-first", "unless-first", "if-wiped", "unless-wiped")
 NAMES: Final = (*VALUES, *LISTS)
 CLIENT_PORT: Final = "client"
 OPENING: Final = re.compile(r"(?<!\$)\{(" + "|".join((*NAMES, *CONDITIONS)) + r")([:}])")
@@ -85,7 +86,8 @@ def _fill(placeholder: _Placeholder, node: Node, nodes: Sequence[Node]) -> str:
     name = placeholder.name
     number = [other.name for other in nodes].index(node.name) + 1
     if name in CONDITIONS:
-        applies = (number == 1) == (name == "if-first")
+        holds = number == 1 if name.endswith("-first") else node.name in node.members.wiped
+        applies = holds == name.startswith("if-")
         return fill_placeholders(placeholder.argument or "", node, nodes) if applies else ""
     if name in LISTS:
         return _fill_list(placeholder, node, nodes)
@@ -145,7 +147,7 @@ def names_own_port(command: str) -> bool:
 
 def has_first_node_variant(command: str) -> bool:
     """Whether the first node runs another command than the others."""
-    return any(match[1] in CONDITIONS for match in OPENING.finditer(command))
+    return any(match[1].endswith("-first") for match in OPENING.finditer(command))
 
 
 def fill_roles(command: str, roles: Mapping[str, Node], nodes: Sequence[Node]) -> str:

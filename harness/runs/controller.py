@@ -165,7 +165,7 @@ class Controller:
 
     async def _heal(self, run: Controls) -> None:
         self._enter_phase("heal")
-        async with deadlines.deadline("heal", deadlines.limit_healing_s(run.test.plan)):
+        async with deadlines.deadline("heal", deadlines.limit_healing_s(run.test.plan, run.test.system.lifecycle)):
             await run.interpreter.run(phases(*run.nemesis.healing_ops()))
             await run.nemesis.heal()
 

@@ -38,6 +38,7 @@ from splitbrain.harness.planning.test import Test
 from splitbrain.harness.products.custom_server import NO_LEADER, CustomServer
 from splitbrain.harness.products.fault_commands import (
     CANNOT_RUN,
+    STEADY_S,
     FaultCommand,
     await_verification,
     build_command,
@@ -129,6 +130,10 @@ def check_fault_commands(test: Test) -> None:
             validate(custom.target, plan.node_names())
     if plan.switchover and not plan.switchover.verify and not _reports_leader(test):
         raise PlanError("A switchover needs evidence: set the option leader_command, or switchover.verify.")
+    if plan.membership and plan.membership.wipe and test.environment.attaches:
+        raise PlanError(f"membership.wipe: splitbrain does not delete the data of your servers (--on {plan.on}).")
+    if plan.membership and plan.membership.wipe and test.system.may_hold_old_data:
+        raise PlanError("membership.wipe empties the directory {data}: pass it to the server.")
 
 
 def _check_table(path: str, table: FaultCommands, test: Test) -> None:
@@ -216,7 +221,12 @@ class CommandFault:
         entered = self._list_entered(nodes)
         if held := self.view.held.intersection(entered):
             raise NotNow(f"another fault holds {' '.join(sorted(held))}")
-        steps = [f"{node} was started again" for node in entered if await start_if_exited(self._cluster, node)]
+        restarted = [node for node in entered if await start_if_exited(self._cluster, node)]
+        if restarted:
+            await asyncio.sleep(STEADY_S)
+        if exited := [node for node in restarted if not await is_running(self._cluster, node)]:
+            return Evidence(f"the server of {' '.join(exited)} exited again after its restart", proven=False)
+        steps = [f"{node} was started again" for node in restarted]
         if self._changes:
             await asyncio.gather(*(asyncio.to_thread(change.undo) for change in self._changes))
         else:

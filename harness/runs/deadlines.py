@@ -34,28 +34,37 @@ QUERY_S: Final = 30.0
 def limit_main_phase_s(plan: Plan, lifecycle: Lifecycle) -> float:
     """Overtime can double the time limit (`schedule/overtime.py`), and an upgrade stops one node after another."""
     stops_s = plan.nodes * lifecycle.stop.seconds
-    return 2 * plan.extended_limit_s + plan.op_timeout_s + MAIN_PHASE_SLACK_S + stops_s + _limit_slow_faults_s(plan)
+    return (
+        2 * plan.extended_limit_s
+        + plan.op_timeout_s
+        + MAIN_PHASE_SLACK_S
+        + stops_s
+        + _limit_slow_faults_s(plan, lifecycle)
+    )
 
 
-def limit_healing_s(plan: Plan) -> float:
+def limit_healing_s(plan: Plan, lifecycle: Lifecycle) -> float:
     """Return the deadline for healing all faults."""
-    return PHASE_TIMEOUTS_S["heal"] + _limit_slow_faults_s(plan)
+    return PHASE_TIMEOUTS_S["heal"] + _limit_slow_faults_s(plan, lifecycle)
 
 
 def limit_fault_s(plan: Plan, lifecycle: Lifecycle) -> float:
     """Return the deadline for injecting or healing one fault."""
-    return max(FAULT_S + _find_slowest_fault_s(plan), 2 * lifecycle.stop.seconds)
+    return max(FAULT_S + _find_slowest_fault_s(plan, lifecycle), 2 * lifecycle.stop.seconds)
 
 
-def _limit_slow_faults_s(plan: Plan) -> float:
+def _limit_slow_faults_s(plan: Plan, lifecycle: Lifecycle) -> float:
     """The time to inject and to heal one fault of each type."""
-    return 2 * len(plan.nemesis) * _find_slowest_fault_s(plan)
+    return 2 * len(plan.nemesis) * _find_slowest_fault_s(plan, lifecycle)
 
 
-def _find_slowest_fault_s(plan: Plan) -> float:
+def _find_slowest_fault_s(plan: Plan, lifecycle: Lifecycle) -> float:
     timeouts_s = [find_fault(kind).timeout_s for kind in plan.nemesis]
     if plan.switchover:
         timeouts_s.append(2 * plan.switchover.timeout_s)  # after a refusal, it proposes another follower
+    if any(find_fault(kind).changes_members for kind in plan.nemesis):
+        last_attempt_s = 3 * plan.membership.timeout_s if plan.membership else 0.0  # it lists, adds, and lists again
+        timeouts_s.append(lifecycle.recovery.seconds + last_attempt_s)
     return max(timeouts_s, default=0.0)
 
 

@@ -184,6 +184,7 @@ class Members:
         behind: If these nodes have the addresses of a proxy: the same nodes at their own addresses.
         name: The name of the table, topic or bucket that clients use.
         login: Arguments for the product's driver that replace its own, from the URL in `--client`.
+        wiped: The nodes whose data the plan's `membership` has wiped at some time.
     """
 
     nodes: tuple[Node, ...]
@@ -192,6 +193,7 @@ class Members:
     behind: Members | None = field(default=None, repr=False)
     name: str = "splitbrain"
     login: Mapping[str, Any] = field(default_factory=dict, repr=False)
+    wiped: set[str] = field(default_factory=set, repr=False)
 
     def __getitem__(self, name: str) -> Node:
         return next(node for node in self.nodes if node.name == name)

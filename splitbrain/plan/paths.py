@@ -16,7 +16,7 @@ from urllib.parse import quote, unquote
 from splitbrain.base import system_files
 
 FILE_OPTIONS: Final = ("compose_file", "machines_file", "ssh_key", "ssh_config", "known_hosts")
-FAULT_COMMANDS: Final = ("inject", "heal", "verify", "command")
+FAULT_COMMANDS: Final = ("inject", "heal", "verify", "command", "remove", "add", "members")
 ROOT_MARK: Final = "/./"
 """As for rsync, `db/./src/server.py` in `server_files` is copied to `src/server.py`."""
 _URL: Final = re.compile(r"[\w+.-]+://")

@@ -134,7 +134,26 @@ class SwitchoverCommands(FaultCommands, frozen=True, kw_only=True):
     verify: str = ""
 
 
-COMMAND_TABLES: Final[Mapping[str, type[FaultCommands]]] = {"switchover": SwitchoverCommands}
+class MembershipCommands(FaultCommands, frozen=True, kw_only=True):
+    """The commands of the fault `membership` (`products/membership_commands.py`).
+
+    Attributes:
+        remove, add: Remove {node} from the cluster, and add it again.
+        members: Prints the name or address of each member; "" if a removed server exits, which is evidence too.
+        wipe: Whether the node returns with empty data.
+    """
+
+    command_fields = ("remove", "add", "members")
+    remove: str
+    add: str
+    members: str = ""
+    wipe: bool = False
+
+
+COMMAND_TABLES: Final[Mapping[str, type[FaultCommands]]] = {
+    "switchover": SwitchoverCommands,
+    "membership": MembershipCommands,
+}
 """The built-in fault types whose commands a plan may give, in a field of the same name."""
 
 
@@ -174,7 +193,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
             the system's guarantee table. Empty for strict serializability.
         faults: An explicit list of faults, instead of random ones. It overwrites `nemesis` with their types.
         custom_faults: Fault types that the user's commands inject, by name. If unset, it does not affect the digest.
-        switchover: The commands of the fault with this name, instead of the system's own API.
+        switchover, membership: The commands of the faults with these names, instead of the system's own API.
         operations: An explicit list of client operations, including final reads, instead of the workload's.
         stop_on_violation: Whether the main phase ends when a checker finds a violation in the history so far.
         watch_files: Whether to count the servers' file system calls by phase, even without crash points.
@@ -210,6 +229,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
     faults: tuple[PlannedFault, ...] | None = None
     custom_faults: dict[str, CustomFault] | msgspec.UnsetType = msgspec.UNSET
     switchover: SwitchoverCommands | msgspec.UnsetType = msgspec.UNSET
+    membership: MembershipCommands | msgspec.UnsetType = msgspec.UNSET
     operations: tuple[PlannedOp, ...] | None = None
     stop_on_violation: bool = False
     watch_files: bool = False

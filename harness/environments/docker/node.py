@@ -267,12 +267,15 @@ class DockerNode(SupervisedNode):
         return bool(await self._control.check(self.name, ["ls", "-A", self.directory], repeatable=True))
 
     async def _wipe(self) -> None:
+        for container in self.containers.values():
+            container.created_from = None  # the user's image may have data outside the volume
         await self._control.check(self.name, ["find", self.directory, "-mindepth", "1", "-delete"], repeatable=True)
         await self._control.check(self.name, ["sync", self.directory], repeatable=True)  # or a power loss undoes it
 
     async def _prepare(self, files: Files, starts: Sequence[Start]) -> None:
         self._files = files
-        if self._is_custom and not self.has_data and not self.first_launch_ns:
+        is_new = not self.first_launch_ns or self.name in self.members.wiped
+        if self._is_custom and not self.has_data and is_new:
             await self._initialize_data(starts[0])
         if starts[0].user:
             self.owner = await self._on_thread(self._find_user, starts[0].user)

@@ -304,7 +304,7 @@ def test_a_clock_that_drifts_with_all_others_is_not_verified() -> None:
 
 def test_members_are_removed_and_added_again() -> None:
     store = FakeStore()
-    fault = Membership(FakeMachines(), store)
+    fault = Membership(FakeMachines(), store, rejoin_s=10)
     gone = run_virtual(fault.inject(["n3"]))
     assert gone.proven is True
     assert gone.text == "members: n1 n2"
@@ -312,7 +312,7 @@ def test_members_are_removed_and_added_again() -> None:
     back = run_virtual(fault.heal(["n3"]))
     assert (back.proven, back.text) == (True, "members: n1 n2 n3")
     with pytest.raises(NotNow, match="n1: busy; members: n1 n2 n3"):
-        run_virtual(Membership(FakeMachines(), FakeStore("n1: busy")).inject(["n3"]))
+        run_virtual(Membership(FakeMachines(), FakeStore("n1: busy"), rejoin_s=10).inject(["n3"]))
 
 
 def test_the_old_leader_is_the_leader_at_the_time_of_an_earlier_fault() -> None:
