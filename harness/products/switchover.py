@@ -31,6 +31,8 @@ from splitbrain.verdicts.fault_facts import Verbs
 POLL_S: Final = 0.2
 SETTLE_S: Final = 4.0
 """The least time since another fault was healed. A node that returns may force an election."""
+ROUNDS: Final = 2
+"""How often each follower is proposed. Soon after a recovery, the only eligible one may not have caught up yet."""
 STEP_DOWN_SHARE: Final = 0.2
 """A leader that still leads after this fraction of the timeout has refused. Some tools exit with 0 regardless."""
 
@@ -60,15 +62,15 @@ class Switchover:
         if self.view.healed_ago_s is not None:
             await asyncio.sleep(SETTLE_S - self.view.healed_ago_s)
         loop = asyncio.get_running_loop()
-        last_attempt_s = loop.time() + self._timeout_s / 2
+        last_attempt_s = loop.time() + self._timeout_s
         followers = shuffle_followers(self._context, self.view) or [leader]  # one address may stand for many nodes
         refusals = []
-        for follower in followers:
+        for follower in ROUNDS * (followers if self._names_follower else followers[:1]):
             try:
                 return await self._switch(leader, follower)
             except NotNow as refusal:
                 refusals.append(str(refusal))
-            if not self._names_follower or loop.time() > last_attempt_s:
+            if loop.time() > last_attempt_s:
                 break
         raise NotNow("; ".join(dict.fromkeys(refusals)))
 
