@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import re
 import shlex
 import subprocess
 from contextlib import contextmanager
@@ -92,3 +93,18 @@ def test_a_scratch_image_keeps_its_settings_and_its_files_across_a_restart(volum
     (tmp_path / "Dockerfile").write_text(f"{SCRATCH}VOLUME {volumes}\n")
     with connect() as client, build(tmp_path, build_node_image(client, None, lambda: False)) as image:
         asyncio.run(scenario(image))
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("does_nothing", [False, True], ids=["etcdctl", "true"])
+def test_the_etcd_example_is_valid_unless_its_commands_do_nothing(does_nothing, tmp_path, capsys):
+    example = ROOT / "examples" / "etcd-image"
+    text = (example / "plan.toml").read_text()
+    plan = tmp_path / "plan.toml"
+    plan.write_text(re.sub(r"(?m)^(command|remove|add) = .*", r'\1 = "true"', text) if does_nothing else text)
+    with connect() as client:
+        base = find_base(client, None, lambda: False)
+    with build(example, base) as image:
+        words = shlex.split("--rate 30 --time-limit 25 --target leader --seed 1")
+        cli.main(["run", str(plan), *words, "--image", image, "--store", str(tmp_path / "store")])
+    assert ("UNTESTED ?  No switchover" if does_nothing else "VALID ✓") in capsys.readouterr().out

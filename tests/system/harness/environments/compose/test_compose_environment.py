@@ -88,6 +88,28 @@ def test_containers_are_restored_after_partitions_kills_and_pauses(project: Any)
     assert not client.api.containers(all=True, filters={"label": f"splitbrain.run={RUN_ID}"})  # no helper is left
 
 
+@pytest.mark.extended
+@pytest.mark.parametrize("verbs", [["start", "stop"], ["start"]], ids=["nemesis", "undo log"])
+def test_a_command_that_ends_its_container_is_healed_inside_it(project: Any, verbs: list[str]) -> None:
+    client, options, containers = project
+    fault = {"inject": "touch /{leader}; kill 1", "heal": "mv /{leader} /healed", "on": "node"}
+    clients = {"server_port": 7000, "client": "redis://{host}:{port}"}
+    plan = prepare_test({"on": "compose", "options": options | clients, "custom_faults": {"end": fault}}).plan
+
+    async def find_leader() -> ClusterStatus:
+        return ClusterStatus("n2")
+
+    async def main() -> None:
+        async with ComposeEnvironment(None).cluster(Sleeper(), ("n1", "n2"), options, RUN_ID) as cluster:
+            nemesis = FaultNemesis(plan, [PlannedFault(kind="end", target="leader")], cluster, find_leader)
+            for verb in verbs:
+                completion = await nemesis.invoke(Op(process=NEMESIS, f=f"{verb}-end", value={"planned": 0}))
+                assert completion.value["proven"] and "n2" in completion.value["evidence"]
+
+    asyncio.run(main())
+    assert client.containers.get(containers["b"]).exec_run(["test", "-e", "/healed"]).exit_code == 0
+
+
 def test_only_the_named_servers_are_restarted_between_runs(project: Any) -> None:
     client, options, containers = project
 
