@@ -124,6 +124,8 @@ def _list_untargeted_services(result: Result) -> list[str]:
         return []
     affected_nodes = {node for fault in result.faults for node in fault.nodes}
     targeted = {service.name for number, service in enumerate(services, 1) if f"n{number}" in affected_nodes}
+    if any(service.group for service in services):
+        services = [service for service in services if service.group]  # one replica is as good as another
     spared = dict.fromkeys(sanitize(service.name, LABEL_LIMIT) for service in services if service.name not in targeted)
     return list(spared)
 

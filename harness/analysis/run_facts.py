@@ -107,21 +107,22 @@ def find_log_checkers(run: Run, plan: Plan, system: Deployment, history: History
     for path in directory.rglob("*"):
         run.file(str(path.relative_to(run.path)))  # raises for a link
     files_by_node = {}
-    for node in plan.node_names():
+    for node in plan.all_node_names():
         files_by_node[node] = {path.name for path in (directory / node).glob("*")}
     unread = [node for node, files in files_by_node.items() if not files or MISSING_LOG in files]
     has_logs = any(files != {NO_ACCESS_TO_LOGS} for node, files in files_by_node.items() if node not in unread)
-    if not has_logs or plan.has_roles:  # with roles, only what clients saw is checked
+    if not has_logs or plan.is_application:  # only what clients saw is checked
         return [], unread
 
     lifecycle = system.lifecycle
     servers = read_servers(history.fault_events)
     faults = fault_windows(history.fault_events, history.header.fault_kinds)
+    saved = [f"{node}/{kept}" for node in files_by_node for kept in system.saved_directories]
     checker = LogPattern(
         directory=directory,
         pattern=f"{PATTERN}|{lifecycle.crash_log}" if lifecycle.crash_log else PATTERN,
         healthy=lifecycle.harmless_log,
-        skipped=frozenset(f"{node}/{kept}" for node in files_by_node for kept in system.saved_directories),
+        skipped=frozenset([*saved, *plan.list_restarted_nodes()]),
         damaged=find_damaged_nodes(servers, faults),
         allowed_exits=find_allowed_exits(servers, faults),
     )

@@ -150,7 +150,9 @@ def _read_exact_plan(run: Run, plan: Plan) -> Plan:
     # The run may be untrusted, and only `plan` has been checked.
     if environment_traits(plan.on).attaches and not set(exact.nemesis) <= set(plan.nemesis):
         raise UsageError(f"{run.path}: exact.json has fault types that plan.json does not have.")
-    checked = {name: getattr(plan, name) for name in ("system", "on", "options", "custom_faults", *COMMAND_TABLES)}
+    checked = {
+        name: getattr(plan, name) for name in ("system", "on", "options", "groups", "custom_faults", *COMMAND_TABLES)
+    }
     return msgspec.structs.replace(exact, **checked)
 
 

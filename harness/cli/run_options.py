@@ -15,7 +15,7 @@ from splitbrain.base.errors import PlanError
 from splitbrain.harness.campaigns.options import add_campaign_options
 from splitbrain.harness.clients.programs import CHECK_CLIENT, CLIENT
 from splitbrain.harness.faults import targets
-from splitbrain.harness.faults.shapes import SHAPES
+from splitbrain.harness.faults.shapes import ALL_SHAPES
 from splitbrain.harness.planning.default_faults import names_faults
 from splitbrain.harness.planning.repeat_command import format_value
 from splitbrain.harness.planning.selection import Selection, find_environments_with
@@ -147,7 +147,7 @@ def _add_faults(parser: Parser, defaults: Plan, *, has_scenarios: bool) -> None:
     )
     _add_time(group, "--interval", "interval_s", "mean time between faults", defaults)
     _add_time(group, "--fault-duration", "duration_s", "mean duration of a fault", defaults)
-    add("--partition", choices=SHAPES, metavar="SHAPE", help=f"%(choices)s (default: {defaults.partition})")
+    add("--partition", choices=ALL_SHAPES, metavar="SHAPE", help=f"%(choices)s (default: {defaults.partition})")
     add("--combine", action="store_true", default=None, help="let faults of different types overlap")
 
 

@@ -294,7 +294,7 @@ class UrlClients(ClientFactory):
                     )
         names_hosts = any(host != "{host}" for host, _ in self.url.hosts)
         self._data_outlives_run = environment.attaches or servers.may_hold_old_data or names_hosts
-        if plan.has_roles:
+        if not plan.calls_replicas:
             self.queries_roles = False  # a service that clients call knows nothing of the others' roles
 
     def preflight(self) -> None:

@@ -31,6 +31,7 @@ from splitbrain.history.servers import CRASHED, Overrun, ServerExit, describe_pr
 from splitbrain.interfaces.product_protocol import Members, Start, is_listening
 from splitbrain.interfaces.protocols import Cluster, Net, ProcessState
 from splitbrain.interfaces.system import Deployment
+from splitbrain.plan.groups import REPLICAS
 
 Action = Literal["kill", "stop", "pause", "resume"]
 Files = Mapping[str, str | bytes | Path]
@@ -534,13 +535,18 @@ def _describe_exit(program: SupervisedProgram, program_exit: ProgramExit) -> str
 
 
 @asynccontextmanager
-async def start_nodes(nodes: Sequence[SupervisedNode]) -> AsyncIterator[Members]:
+async def start_nodes(
+    nodes: Sequence[SupervisedNode], groups: Mapping[str, Sequence[SupervisedNode]] | None = None
+) -> AsyncIterator[Members]:
     """Start all nodes concurrently, and watch their programs until the block ends. The caller stops the programs.
+
+    Args:
+        groups: As in `Members`.
 
     Raises:
         SetupError: A node could not be started, or a program exited while other nodes were still starting.
     """
-    members = Members(tuple(nodes), password=make_password())
+    members = Members(tuple(nodes), password=make_password(), groups=groups or {REPLICAS: nodes})
     for node in nodes:
         node.members = members
     starting = {node: asyncio.create_task(node.start()) for node in nodes}

@@ -16,11 +16,12 @@ from typing import Any, Final
 from splitbrain.base import registry
 from splitbrain.base.errors import PlanError, PluginImportError, suggest_name
 from splitbrain.harness.faults.fault import INTERFACES, FaultKind
-from splitbrain.harness.faults.shapes import SHAPES
-from splitbrain.harness.faults.targets import validate
+from splitbrain.harness.faults.shapes import ALL_SHAPES, COORDINATOR_SHAPES
+from splitbrain.harness.faults.targets import GROUP_TARGETS, validate
 from splitbrain.interfaces.environment_kind import Environment
 from splitbrain.interfaces.protocols import CRASH_POINTS, ChangesMembers, SwitchesOver, Tunable
 from splitbrain.interfaces.system import Deployment
+from splitbrain.plan.groups import COORDINATOR
 from splitbrain.plan.plan import AUTO_TARGET, COMMAND_TABLES, Plan
 from splitbrain.verdicts.fault_facts import FaultFacts
 
@@ -98,10 +99,17 @@ def validate_names(plan: Plan) -> None:
     for name in plan.nemesis:
         if find_fault(name).is_custom and name not in plan.list_custom_faults():
             raise PlanError(f"There is no fault {name!r} in this plan's custom_faults.")
-    if plan.partition not in SHAPES:
-        raise PlanError(f"There is no partition shape {plan.partition!r}.{suggest_name(plan.partition, SHAPES)}")
+    if plan.partition not in ALL_SHAPES:
+        raise PlanError(f"There is no partition shape {plan.partition!r}.{suggest_name(plan.partition, ALL_SHAPES)}")
     if plan.target != AUTO_TARGET:
-        validate(plan.target, plan.node_names())
+        validate(plan.target, plan.all_node_names())
+    needed_roles = dict.fromkeys(COORDINATOR_SHAPES, COORDINATOR) | {
+        name: role for name, (_, role) in GROUP_TARGETS.items()
+    }
+    listed = [name for fault in plan.faults or () for name in (fault.target, fault.partition)]
+    for name in (plan.target, plan.partition, *listed):
+        if name in needed_roles and not plan.has_role(needed_roles[name]):
+            raise PlanError(f'{name} needs a group with role = "{needed_roles[name]}" in the plan.')
 
 
 def validate_faults(plan: Plan, offered: Set[str], lacking: Mapping[str, str] = NOTHING) -> None:
@@ -120,7 +128,7 @@ def validate_faults(plan: Plan, offered: Set[str], lacking: Mapping[str, str] = 
         kind = find_fault(name)
         has_commands = name in plan.list_command_tables()
         if plan.nodes == 1 and plan.faults is None and not has_commands:  # one address may stand for many nodes
-            if kind.effect == "partitions":
+            if kind.effect == "partitions" and not plan.groups:
                 raise PlanError(f"A single node cannot be partitioned, so {name} cannot be injected.")
             if kind.effect == "fails over":
                 raise PlanError(f"The fault {name} promotes another node, so it needs --nodes 2 or more.")

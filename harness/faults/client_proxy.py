@@ -67,8 +67,9 @@ class ClientProxy:
         seen = Members((), formed=True, password=members.password, behind=members)
         proxy = cls(_ProxiedCluster(cluster, seen))
         async with AsyncExitStack() as stack:
-            for node in members.nodes:
-                if node.name in cluster.backend_nodes:
+            application = [members[name] for name in cluster.group_roles if name in cluster.client_facing_nodes]
+            for node in (*members.nodes, *application):
+                if node.name not in cluster.client_facing_nodes:
                     seen.nodes += (node,)
                     continue
                 ports = {}
@@ -181,6 +182,7 @@ class _ProxiedCluster(Cluster):
 
     def __init__(self, cluster: Cluster, members: Members) -> None:
         self.nodes = cluster.nodes
+        self.group_roles = cluster.group_roles
         self.backend_nodes = cluster.backend_nodes
         self.aliases = cluster.aliases
         self.key_prefix = cluster.key_prefix

@@ -87,7 +87,7 @@ class ConnectionFault:
 
     def _choose_dependencies(self) -> Nodes:
         context = self._context
-        if not context.plan.has_roles or context.target == "none":
+        if not context.plan.is_application or context.target == "none":
             return []
         named = [destination for _, destination in context.planned.links or ()] or context.target.split(",")
         if any(name in context.cluster.nodes for name in named):
@@ -100,7 +100,7 @@ class ConnectionFault:
     def _choose_client_facing(self) -> Nodes:
         target = self._context.target
         nodes = self._context.cluster.client_facing_nodes
-        if self._context.plan.has_roles and target not in (*SAMPLED_TARGETS, "none"):
+        if not self._context.plan.calls_replicas and target not in (*SAMPLED_TARGETS, "none"):
             # A leader or a follower is behind the application, where no client is.
             target = ",".join(name for name in target.split(",") if name in nodes) or "all"
         if target in SAMPLED_TARGETS:

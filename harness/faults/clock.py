@@ -53,7 +53,7 @@ class Jump:
     def __init__(self, context: FaultContext) -> None:
         self._clocks = context.interface(Clocks)
         self._random = context.random
-        self._nodes = context.cluster.nodes
+        self._nodes = context.all_nodes
         self._offset_ms = context.planned.offset_ms
         self._limit_ns = _find_limit_ns(context.plan)
 
@@ -128,7 +128,7 @@ class ClockDrift:
         self._freezes = freezes
         self._clocks = context.interface(DriftsClocks)
         self._random = context.random
-        self._nodes = context.cluster.nodes
+        self._nodes = context.all_nodes
 
     async def inject(self, nodes: Nodes) -> Evidence:
         ppm = FROZEN_PPM if self._freezes else self._sample_ppm()

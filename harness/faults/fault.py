@@ -25,7 +25,7 @@ from typing import Any, Final, Protocol, TypeVar, runtime_checkable
 import msgspec
 
 from splitbrain.base.errors import PlanError
-from splitbrain.harness.faults.targets import ClusterView, resolve
+from splitbrain.harness.faults.targets import GROUP_TARGETS, ClusterView, resolve
 from splitbrain.history.circumstances import ClusterStatus
 from splitbrain.interfaces.protocols import POWER_OFF, Cluster, Link, RunsPrograms
 from splitbrain.plan import Plan
@@ -146,9 +146,18 @@ class FaultContext:
     blocked: dict[object, tuple[Link, ...]] = field(default_factory=dict)
     query_status: Callable[[], Awaitable[ClusterStatus]] = _report_unknown_status
 
+    @property
+    def all_nodes(self) -> tuple[str, ...]:
+        """The nodes of the cluster, including those of the plan's groups."""
+        return (*self.cluster.nodes, *self.plan.find_node_groups())
+
     def choose_nodes(self, view: ClusterView) -> tuple[str, ...]:
         """Return the nodes that the target stands for now. A group or a role covers only eligible nodes."""
-        nodes = self.cluster.nodes
+        if self.target in GROUP_TARGETS:
+            target, role = GROUP_TARGETS[self.target]
+            eligible = self.plan.fault_targets(role)
+            return resolve(target, eligible, None, self.random) if eligible else ()
+        nodes = self.all_nodes
         if self.plan.services and not set(self.target.split(",")).intersection(nodes):
             nodes = self.plan.fault_targets()
         return resolve(self.target, nodes, view.leader, self.random, view.roles)
@@ -271,6 +280,12 @@ class FaultKind:
     def is_partition(self) -> bool:
         """Whether it is a plain partition, in the shape that the plan names."""
         return self.is_instant and self.effect == "partitions"
+
+    @property
+    def suits_any_server(self) -> bool:
+        """Whether a schedule may aim it at a coordinator or an application, of which it knows nothing."""
+        is_general = not self.is_custom and not self.system_needs and self.effect != "disturbs clients"
+        return is_general and self.damage == "none" and "disks" not in self.needs and not self.loses_unsynced
 
     @property
     def is_plain_crash(self) -> bool:

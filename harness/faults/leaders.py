@@ -319,6 +319,8 @@ class Leaders:
         only_writer = None
         if len(self._acknowledgers) == WRITES_MIN and len(set(self._acknowledgers)) == 1:
             only_writer = self._acknowledgers[0]
+        if only_writer in self._cluster.group_roles:
+            only_writer = None
         if self.known_by != "answers":
             links = await self._measure_traffic()
             hub = choose_hub(links, self.leader, only_writer)
@@ -364,8 +366,8 @@ class Leaders:
         while len(self._samples) > 1 and now_s - self._samples[0][0] > WINDOW_S:
             self._samples.popleft()
 
-        # The kernel of a dead or paused server still replies to packets.
-        silenced: set[str] = set()
+        # The kernel of a dead or paused server still replies to packets. Only the traffic between replicas counts.
+        silenced = set(self._cluster.group_roles)
         for nodes in self._silenced.values():
             silenced.update(nodes)
         # Go back one sample at a time, until the traffic since then is enough.

@@ -75,7 +75,7 @@ class ShapedLinks:
         self._field = field
         self._delay_ms = context.planned.delay_ms
         self._random = context.random
-        self._nodes = context.cluster.nodes
+        self._nodes = context.all_nodes
         self._net = context.interface(ShapesLinks)
         self._is_probed = _needs_probes(context) or field != "delay_ms"  # the others change only some of the packets
         # What was measured before the fault, on the links that are probed.
@@ -206,7 +206,7 @@ class Clog:
     """Links that hold back all messages, and deliver them in a burst when they are released."""
 
     def __init__(self, context: FaultContext) -> None:
-        self._nodes = context.cluster.nodes
+        self._nodes = context.all_nodes
         self._random = context.random
         self._net = context.interface(ClogsLinks)
         self._is_probed = _needs_probes(context)

@@ -268,7 +268,11 @@ class FaultNemesis:
         self._times_targeted.update(
             shard.number for shard in cluster_status.shards if shard.leader in completion.value["nodes"]
         )
-        target_roles = [cluster_status.role(node, roles.get(OLD_LEADER)) for node in completion.value["nodes"]]
+        groups = self._plan.find_node_groups()
+        target_roles = [
+            groups[node].role if node in groups else cluster_status.role(node, roles.get(OLD_LEADER))
+            for node in completion.value["nodes"]
+        ]
         value = {**completion.value, "roles": target_roles, "phase": cluster_status.phase(healed_ago_s)}
         return replace(completion, value=value)
 
@@ -276,7 +280,7 @@ class FaultNemesis:
         """Return the services that clients do not call, and that neither the plan nor this fault targets."""
         planned = runner.context.planned
         named = {*runner.context.target.split(","), *(end for link in planned.links or () for end in link)}
-        services = self._plan.find_services()
+        services = self._plan.find_services() if self._plan.is_application else {}
         return {node for node, service in services.items() if not service.is_called and not service.is_hit} - named
 
     async def _heal(self, runner: FaultRunner, op: Op, others: Sequence[FaultRunner]) -> Op:

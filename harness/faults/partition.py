@@ -14,13 +14,24 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from typing import Final
 
 from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, NotNow, repeat_until_healed
-from splitbrain.harness.faults.shapes import Shape, sample_shape, shape_from_links
-from splitbrain.harness.faults.targets import ClusterView, resolve_links
+from splitbrain.harness.faults.shapes import (
+    COORDINATOR_SHAPES,
+    FROM_COORDINATORS,
+    NO_QUORUM,
+    Shape,
+    remove_quorum,
+    sample_shape,
+    separate,
+    shape_from_links,
+)
+from splitbrain.harness.faults.targets import ALL_COORDINATORS, ClusterView, resolve_links
 from splitbrain.interfaces.protocols import BlocksPorts, Link, Net, ReadsFilters
+from splitbrain.plan.groups import APPLICATION, COORDINATOR
 from splitbrain.verdicts.fault_facts import Verbs
 
 HEAL_RETRIES: Final = 5
@@ -44,7 +55,7 @@ class Partition:
 
     def __init__(self, context: FaultContext, net: Net | None = None, *, between_servers: bool = False) -> None:
         self.view = ClusterView()
-        self.nodes = context.cluster.nodes
+        self.nodes = context.all_nodes
         self.links: tuple[Link, ...] = ()
         self.exact_links = context.planned.links
         self._net = net or context.interface(Net)
@@ -158,17 +169,32 @@ class Partition:
                 raise NotNow(f"the cluster has no {links}")
             return shape_from_links(links, self.nodes)
         shape = context.planned.partition
+        if shape in COORDINATOR_SHAPES:
+            return self._choose_coordinator_shape(shape)
         is_random = context.target == "random"
-        if context.plan.services and len(context.plan.fault_targets()) < len(self.nodes):
+        if not all(service.is_hit for service in context.plan.services or ()):
             is_random = False  # the shape would choose among all nodes, and faults may target only some
         if shape == "auto":
             shape = "random-halves" if is_random else "isolate"
-        if is_random:  # leaves the choice to the shape
-            return sample_shape(shape, self.nodes, (), context.random)
-        targets = context.choose_nodes(view)
+        targets = () if is_random else self._require_targets(context.target)  # () leaves the choice to the shape
+        # Like any client, an application reaches both sides, unless it is a target.
+        application = set(context.plan.list_nodes(APPLICATION)).difference(targets)
+        nodes = [node for node in self.nodes if node not in application]
+        return sample_shape(shape, nodes if len(nodes) > 1 else self.nodes, targets, context.random)
+
+    def _choose_coordinator_shape(self, shape: str) -> Shape:
+        context = self._context
+        replicas = context.cluster.nodes
+        if shape == NO_QUORUM:
+            return remove_quorum(self._require_targets(ALL_COORDINATORS), replicas)
+        targets = self._require_targets("one" if context.target == "random" else context.target)
+        return separate(targets, context.plan.list_nodes(COORDINATOR) if shape == FROM_COORDINATORS else replicas)
+
+    def _require_targets(self, target: str) -> Nodes:
+        targets = replace(self._context, target=target).choose_nodes(self.view)
         if not targets:
-            raise NotNow(f"the cluster has no {context.target}")
-        return sample_shape(shape, self.nodes, targets, context.random)
+            raise NotNow(f"the cluster has no {target}")
+        return targets
 
     def _links_with_power(self) -> list[Link]:
         """Return the blocked links that a probe can say something about."""

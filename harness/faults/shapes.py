@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
-from itertools import combinations, product
+from itertools import combinations, permutations, product
 from typing import Final
 
 from splitbrain.interfaces.protocols import Link
@@ -28,6 +28,12 @@ SHAPES: Final = (
     "mute",
     "deaf",
 )
+FROM_COORDINATORS: Final = "from-coordinators"
+FROM_REPLICAS: Final = "from-replicas"
+NO_QUORUM: Final = "no-quorum"
+COORDINATOR_SHAPES: Final = (FROM_COORDINATORS, FROM_REPLICAS, NO_QUORUM)
+"""The further shapes of a cluster with coordinators."""
+ALL_SHAPES: Final = (*SHAPES, *COORDINATOR_SHAPES)
 
 
 @dataclass(frozen=True)
@@ -83,6 +89,21 @@ def sample_shape(kind: str, nodes: Sequence[str], targets: Sequence[str], random
     if kind == "majorities-ring":
         return _build_majorities_ring(nodes, order)
     return _split_in_two(nodes, order[: len(nodes) // 2])
+
+
+def separate(targets: Sequence[str], others: Sequence[str]) -> Shape:
+    """Block the links between the targets and some other nodes. The remaining nodes still reach both sides."""
+    others = [node for node in others if node not in targets]
+    detail = f"{' '.join(targets)} cannot reach {' '.join(others)}"
+    return Shape(nodes=tuple(targets), detail=detail, links=_block_both_ways(targets, others))
+
+
+def remove_quorum(coordinators: Sequence[str], replicas: Sequence[str]) -> Shape:
+    """Isolate the coordinators from each other. The replicas still reach them, unless there is only one."""
+    if len(coordinators) == 1:
+        return separate(coordinators, replicas)
+    detail = f"{' '.join(coordinators)} cannot reach each other"
+    return Shape(nodes=tuple(coordinators), detail=detail, links=tuple(permutations(coordinators, 2)))
 
 
 def shape_from_links(links: Iterable[Link], nodes: Sequence[str]) -> Shape:

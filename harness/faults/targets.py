@@ -22,6 +22,7 @@ from splitbrain.base.errors import PlanError, suggest_name
 from splitbrain.history.circumstances import LEASE_HOLDER, OLD_LEADER
 from splitbrain.history.holders import LOCK_HOLDER
 from splitbrain.interfaces.protocols import Link
+from splitbrain.plan.groups import APPLICATION, COORDINATOR
 from splitbrain.plan.plan import AUTO_TARGET, Plan
 from splitbrain.plan.script import SAME_NODE, PlannedFault, split_target
 from splitbrain.randomness.streams import Random
@@ -61,7 +62,22 @@ FOLLOWER: Final = re.compile(r"follower-([1-9][0-9]?)")
 """The nth follower in cluster order."""
 DEPENDENCIES: Final = "dependencies"
 """Stands for the nodes of `list_dependencies`, as the name of a service does for its nodes."""
-NAMED: Final = ("none", "one", "minority", "minority-third", "majority", "leader", "followers", "all", "random", *ROLES)
+ONE_COORDINATOR: Final = "one-coordinator"
+ALL_COORDINATORS: Final = "all-coordinators"
+ONE_APPLICATION: Final = "one-application"
+GROUP_TARGETS: Final = {
+    ONE_COORDINATOR: ("one", COORDINATOR),
+    ALL_COORDINATORS: ("all", COORDINATOR),
+    ONE_APPLICATION: ("one", APPLICATION),
+}
+"""Each is another target, which chooses among the nodes with a role instead of among the replicas."""
+SUBSETS: Final = ("none", "one", "minority", "minority-third", "majority", "leader", "followers", "all", "random")
+NAMED: Final = (*SUBSETS, *ROLES, *GROUP_TARGETS)
+
+
+def is_reserved(name: str) -> bool:
+    """Whether a name has a meaning as a target already, so that a group cannot have it."""
+    return name in (*NAMED, AUTO_TARGET, SAME_NODE, DEPENDENCIES) or bool(re.fullmatch(r"(n|follower-)\d+", name))
 
 
 def validate(target: str, nodes: Sequence[str]) -> None:
@@ -79,12 +95,14 @@ def validate(target: str, nodes: Sequence[str]) -> None:
 
 
 def expand_service(name: str, plan: Plan) -> list[str]:
-    """Return the nodes of the service with this name. Any other name stays, as does that of a group or a node."""
-    if name in NAMED or _names_one_node(name, plan.node_names()):
+    """Return the nodes of the service or the plan's group with this name. Any other name stays."""
+    if name in NAMED or _names_one_node(name, plan.all_node_names()):
         return [name]
     if name == DEPENDENCIES:
         return list_dependencies(plan) or [name]
-    return [node for node, service in plan.find_services().items() if service.name == name] or [name]
+    services = plan.find_services().items()
+    nodes = [node for node, service in services if name and name in (service.name, service.group)]
+    return nodes or [node for node in plan.all_node_names() if plan.name_services(node) == name] or [name]
 
 
 def list_dependencies(plan: Plan) -> list[str]:
@@ -126,20 +144,20 @@ def _find_trigger_node(name: str, plan: Plan) -> str:
     nodes = expand_service(name, plan)
     if len(nodes) > 1:
         raise PlanError(f"A trigger waits at one node, but {name} has several: name one of {', '.join(nodes)}.")
-    if nodes[0] not in plan.node_names():
+    if nodes[0] not in plan.all_node_names():
         raise PlanError(f"A trigger's node {name!r} is not a node or service.{suggest_name(name, _list_names(plan))}")
     return nodes[0]
 
 
 def _list_names(plan: Plan) -> set[str]:
-    return {*plan.node_names(), *(service.name for service in plan.find_services().values())}
+    return {*plan.all_node_names(), *plan.list_groups(), *(service.name for service in plan.find_services().values())}
 
 
 def _expand_target(target: str, plan: Plan) -> str:
     names, program = split_target(target)
     nodes = ",".join(node for name in names.split(",") for node in expand_service(name, plan))
     for name in nodes.split(",") if plan.services else ():
-        if name not in (*NAMED, AUTO_TARGET, SAME_NODE, "") and not _names_one_node(name, plan.node_names()):
+        if name not in (*NAMED, AUTO_TARGET, SAME_NODE, "") and not _names_one_node(name, plan.all_node_names()):
             advice = suggest_name(name, [*NAMED, *_list_names(plan)])
             raise PlanError(f"Target {target!r}: there is no service, node or group {name!r}.{advice}")
     if nodes == names:

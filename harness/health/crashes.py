@@ -30,11 +30,15 @@ REQUESTED_EXITS: Final = frozenset({0, 130, 137, 143})
 
 def mark_unprovoked_crashes(servers: Servers, plan: Plan, faults: Sequence[FaultWindow]) -> Servers:
     """Clear `is_normal` where a service that is called or targeted has crashed, and nothing explains that."""
-    if not plan.has_roles or not servers.exits:
+    restarted = plan.list_restarted_nodes()
+    if not restarted or not servers.exits:
         return servers
     tested = {*plan.client_facing_nodes(), *plan.fault_targets()}
     exits: list[ServerExit] = []
     for each in servers.exits:
+        if each.node not in restarted:
+            exits.append(each)
+            continue
         # It may also exit while a dependency is still restarting. A bystander's exits explain nothing.
         earlier = [other for other in exits if other.node in tested and other.code != 0]
         follows_exit = any(each.noticed_s - other.noticed_s <= AFTERMATH_S for other in earlier)
@@ -46,7 +50,7 @@ def mark_unprovoked_crashes(servers: Servers, plan: Plan, faults: Sequence[Fault
 
 def warn_of_crashes(run: RecordedRun) -> Iterator[CoverageGap]:
     """Yield a warning for each service with tolerated exits."""
-    for node in run.plan.node_names() if run.plan.has_roles else ():
+    for node in run.plan.list_restarted_nodes():
         exits = [each for each in run.exits if each.node == node and each.is_normal and not each.was_stopping]
         if not exits:
             continue

@@ -134,7 +134,7 @@ class RecordedRun:
     @cached_property
     def may_stay_down(self) -> set[str]:
         """The nodes that need not serve at the end, because of what a fault did to them."""
-        return {node for node in self.plan.node_names() if may_stay_down(node, self.faults, self.exits)}
+        return {node for node in self.plan.all_node_names() if may_stay_down(node, self.faults, self.exits)}
 
     @cached_property
     def upgrades(self) -> dict[str, NodeUpgrade]:

@@ -281,7 +281,7 @@ def _with_example(anomaly: Anomaly, access: str, period: HealedPeriod | None, ru
     if not firsts:
         return anomaly
     # Reports show this fault. In an application, they look for the disturbed exchanges instead.
-    faults = [fault.id for fault in run.faults if fault.start_index < min(firsts) and not run.plan.has_roles]
+    faults = [fault.id for fault in run.faults if fault.start_index < min(firsts) and not run.plan.is_application]
     return replace(anomaly, ops=(min(firsts),), decisive_op=min(firsts), certificate={"fault": "".join(faults[-1:])})
 
 

@@ -24,7 +24,7 @@ import numpy as np
 import numpy.typing as npt
 from msgspec.structs import replace
 
-from splitbrain.base.words import format_count
+from splitbrain.base.words import format_count, join_words
 from splitbrain.checkers.core.wording import format_times
 from splitbrain.harness.health import replicas
 from splitbrain.harness.health.activity import FIX_ERRORS, Activity
@@ -49,7 +49,9 @@ from splitbrain.history.op import DERIVED_CONDITIONS, LEADER_SEEN, Op
 from splitbrain.history.operations import OK
 from splitbrain.history.profile import INFERRED, learn_profile
 from splitbrain.history.reasons import strip_code
+from splitbrain.plan.groups import COORDINATOR
 from splitbrain.plan.plan import AUTO_TARGET
+from splitbrain.plan.script import split_target
 from splitbrain.verdicts.fault_facts import name_fault
 from splitbrain.verdicts.result import MOSTLY_UNAVAILABLE, UNCHANGED_LEADER, CoverageGap, RequirementResult
 
@@ -72,6 +74,7 @@ UNVERIFIED_SHARE_MAX: Final = 0.1
 """The fraction of faults that may lack evidence: overlapping faults can hide each other's."""
 ADVICE_MILDER_FAULTS: Final = "Try a shorter --fault-duration, a longer --interval, or another --target."
 ADVICE_LONGER_FAULTS: Final = "Raise --fault-duration, and check that the servers use what the fault breaks."
+ADVICE_ROLES: Final = "Declare coordinators and applications in the plan's [groups], or name the replicas with --hit."
 NO_FAILOVER: Final = "no failover was tested"
 # ── the clients worked ───────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -261,7 +264,7 @@ def _list_forced_outages_s(run: RecordedRun, end_ns: int) -> Iterator[tuple[floa
     for from_ns, until_ns in pairwise(times_ns):
         active = [fault for fault, stop_ns in faults if fault.start_ns <= from_ns < stop_ns]
         lacks_leader = any(LEADER in fault.roles or fault.facts.effect == "disturbs clients" for fault in active)
-        lacks_service = bool(active) and run.plan.has_roles  # an application may need each of its services
+        lacks_service = bool(active) and run.plan.is_application  # an application may need each of its services
         if lacks_leader or lacks_service or not _leave_a_majority(active, run):
             yield from_ns / 1e9, until_ns / 1e9
 
@@ -297,7 +300,7 @@ def _measure_idle_s(
 
 def _find_outage_of_a_majority(run: RecordedRun, end_ns: int) -> Iterator[CoverageGap]:
     """A replicated system should serve during at least one of the faults that spare a majority."""
-    if run.plan.has_roles:
+    if run.plan.is_application:
         return
     mild_faults = [fault for fault in run.faults if _spares_a_majority(fault, run)]
     mild_ns = 0
@@ -322,7 +325,8 @@ def _spares_a_majority(fault: FaultWindow, run: RecordedRun) -> bool:
 def _leave_a_majority(simultaneous: Sequence[FaultWindow], run: RecordedRun) -> bool:
     affected_nodes = {node for other in simultaneous for node in other.nodes}
     has_many_sides = any(len(other.sides) > 2 for other in simultaneous)
-    return 2 * len(affected_nodes) < run.plan.nodes and not has_many_sides
+    are_spared = (2 * len(affected_nodes.intersection(nodes)) < len(nodes) for nodes in run.plan.list_quorums())
+    return all(are_spared) and not has_many_sides
 
 
 def _has_served_during(fault: FaultWindow, run: RecordedRun) -> bool:
@@ -597,8 +601,37 @@ def _count_inferred_changes(run: RecordedRun) -> int:
     return max(0, run.count_leaders(*INFERRED) - 1)
 
 
+def _need_a_fault_on_the_leader(run: RecordedRun) -> Iterator[CoverageGap]:
+    """If the plan targets the leader, one fault must have reached it; if it is unknown, every node that it could be."""
+    plan = run.plan
+    targets = [plan.target] if plan.faults is None else [fault.target for fault in plan.faults if fault.is_timed]
+    faults = [fault for fault in run.faults if fault.had_effect]
+    if not faults or LEADER not in [split_target(target)[0] for target in targets] or run.is_leaderless:
+        return
+    # A command that names no node finds the leader itself.
+    if any(LEADER in fault.roles or not fault.nodes for fault in faults):
+        return
+    if any(fault.roles for fault in faults):
+        yield CoverageGap("The leader was the target, but no fault reached it.", 'See "Faults" in report.html.')
+    elif spared := [node for node in plan.fault_targets() if not any(node in fault.nodes for fault in faults)]:
+        yield CoverageGap(
+            f"The leader was the target, but it is unknown, and no fault reached {join_words(spared, 'or')}.",
+            ADVICE_ROLES if plan.is_application else "Add --leader-command, or raise --time-limit.",
+        )
+
+
+def _need_distinct_replicas(run: RecordedRun) -> Iterator[CoverageGap]:
+    """Report nodes beside coordinators that all claim to be the leader. They may be proxies, and not replicas."""
+    plan = run.plan
+    if plan.has_role(COORDINATOR) and plan.nodes > 1 and run.is_leaderless and not plan.options.get("leader_command"):
+        yield CoverageGap(
+            "Every node that clients call claims to be the leader.",
+            'If they are proxies, put them in a group with role = "application". If not, add --leader-command none.',
+        )
+
+
 def _note_an_unchanged_leader(run: RecordedRun) -> Iterator[CoverageGap]:
-    if run.plan.nodes == 1 or (run.plan.has_roles and run.changes_of_leader is None):
+    if run.plan.nodes == 1 or (run.plan.is_application and run.changes_of_leader is None):
         return
     if run.changes_of_leader or run.is_leaderless:
         return
@@ -672,7 +705,7 @@ def _need_enough_time_to_stop(run: RecordedRun) -> Iterator[CoverageGap]:
     overruns = [] if run.servers is None else run.servers.find_overruns("stop")
     if overruns and overruns[0].limit.kind == "default":
         # Where services have roles, only what clients saw is checked, and to them this was a kill.
-        yield CoverageGap(overruns[0].detail, advise_on_limit(overruns[0].limit), is_tolerated=run.plan.has_roles)
+        yield CoverageGap(overruns[0].detail, advise_on_limit(overruns[0].limit), is_tolerated=run.plan.is_application)
 
 
 def _need_every_log(run: RecordedRun) -> Iterator[CoverageGap]:
@@ -725,7 +758,9 @@ REQUIREMENTS: Final[Mapping[str, CoverageRequirement]] = {
         _describe_faults,
     ),
     "plan": CoverageRequirement((_note_skipped_faults, _note_faults_without_proof, _note_checker_caveats)),
-    "leader": CoverageRequirement((_note_an_unchanged_leader,), _describe_leaders),
+    "leader": CoverageRequirement(
+        (_need_a_fault_on_the_leader, _need_distinct_replicas, _note_an_unchanged_leader), _describe_leaders
+    ),
     "nodes": CoverageRequirement((_need_several_nodes,), _describe_nodes),
     "recovery": RECOVERY,
     "replicas": CoverageRequirement((_need_equal_replicas,), _describe_audits),

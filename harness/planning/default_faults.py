@@ -75,7 +75,7 @@ def with_default_faults(test: Test, available: Collection[str]) -> Plan:
         if gives_up_guarantees:
             kinds.remove("power")
 
-    scenarios = choose_scenarios(kinds, nodes=plan.nodes, keeps_data=may_kill_all(test), has_roles=plan.has_roles)
+    scenarios = choose_scenarios(kinds, plan, keeps_data=may_kill_all(test))
     used_kinds = {kind for name in scenarios for kind in SCENARIOS[name].kinds}
     nemesis = tuple(kind for kind in kinds if kind in used_kinds)
     return replace(plan, scenarios=scenarios, nemesis=nemesis, combine=True)

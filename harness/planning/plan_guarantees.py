@@ -138,7 +138,7 @@ def may_kill_all(test: Test) -> bool:
 
 def keeps_data(test: Test) -> bool:
     """Whether a hunt may kill all nodes: `may_kill_all`, or no replica could restore what `--check` forbids losing."""
-    checked = test.plan.check or (find_checked(test) if test.plan.has_roles else ())
+    checked = test.plan.check or (find_checked(test) if test.plan.is_application else ())
     return may_kill_all(test) or (_may_be_alone(test.plan) and not WITHOUT_LOSS.isdisjoint(checked))
 
 
@@ -170,7 +170,7 @@ def _may_hold_only_copy_in_memory(plan: Plan, guarantees: Sequence[str]) -> bool
 
 def _may_be_alone(plan: Plan) -> bool:
     is_single_server = plan.nodes == 1 and plan.on != "running"  # there, nothing is killed
-    return plan.system == "custom" and (is_single_server or plan.has_roles)
+    return plan.system == "custom" and (is_single_server or plan.is_application)
 
 
 def check_names(plan: Plan) -> None:

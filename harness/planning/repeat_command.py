@@ -34,6 +34,8 @@ def repeat_command(plan: Plan) -> str:
     is_printable = all(str(value).isprintable() for value in plan.options.values())
     if plan.faults is not None or plan.operations is not None or plan.list_command_tables() or not is_printable:
         return FROM_FILE
+    if plan.groups:
+        return FROM_FILE
     if plan.system.startswith("-"):
         return FROM_FILE  # on a command line, the name from an untrusted plan would be an option, such as --plugin
     try:

@@ -34,6 +34,7 @@ from splitbrain.harness.planning.default_faults import (
     with_default_faults,
     with_failovers,
 )
+from splitbrain.harness.planning.groups import with_services
 from splitbrain.harness.planning.selection import Selection, fill_in_options
 from splitbrain.harness.planning.test import Test
 from splitbrain.harness.products.custom_server import CustomServer
@@ -108,9 +109,9 @@ def _complete_plan(selection: Selection, survey: Survey) -> Plan:
         is_implicit = option.is_implicit or option in selection.lifecycle_options  # for those, the system decides
         if is_implicit and options[option.name] == option.default:
             del options[option.name]
-    nodes = _count_nodes(selection, survey)
-    services = survey.services or msgspec.UNSET
-    plan = msgspec.structs.replace(selection.plan, options=options, nodes=nodes, services=services)
+    plan = with_services(selection.plan, selection, survey.services)
+    surveyed = survey.nodes and survey.nodes - len(plan.find_node_groups())
+    plan = msgspec.structs.replace(plan, options=options, nodes=_count_nodes(selection, surveyed))
     plan = sample_choices(with_nodes_for_services(plan))
     _check_numbers(plan)
     _check_passwords(plan)
@@ -136,13 +137,13 @@ def _choose_faults(test: Test, fields: Fields, survey: Survey) -> Plan:
     return msgspec.structs.replace(test.plan, nemesis=drop_unrequested_kills(test, test.plan.nemesis, fields))
 
 
-def _count_nodes(selection: Selection, survey: Survey) -> int:
-    """Make every machine that the options name a node, unless the plan says how many."""
+def _count_nodes(selection: Selection, surveyed: int) -> int:
+    """Return the number of machines that the options name, unless that is 0, or the plan says how many to use."""
     nodes = selection.plan.nodes
     if selection.given is not None and "nodes" not in selection.given:
-        return survey.nodes or nodes
-    if survey.nodes and selection.environment.attaches and survey.nodes != nodes:
-        raise PlanError(f"--nodes is {nodes}, but the cluster has {survey.nodes}: leave out --nodes.")
+        return surveyed or nodes
+    if surveyed and selection.environment.attaches and surveyed != nodes:
+        raise PlanError(f"--nodes is {nodes}, but the cluster has {surveyed}: leave out --nodes.")
     return nodes
 
 
@@ -171,6 +172,12 @@ def _check_passwords(plan: Plan) -> None:
             f"A password in a fault's command is masked as {passwords.MASK}, since no run stores one."
             " Write it into the plan again, or use a variable such as $DB_PASSWORD."
         )
+    for name, group in plan.list_groups().items():
+        if passwords.MASK in str(group.list_options()):
+            raise PlanError(
+                f"A password in groups.{name} is masked as {passwords.MASK}, since no run stores one."
+                " Write it into the plan again, or use a variable such as ${DB_PASSWORD}."
+            )
     for name, value in plan.options.items():
         if passwords.MASK in str(value):  # wherever it stands: a shell would take it for a pattern of file names
             raise PlanError(

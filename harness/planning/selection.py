@@ -29,6 +29,7 @@ from splitbrain.interfaces.system import Deployment, System
 from splitbrain.interfaces.upgrades import UPGRADE_TO
 from splitbrain.plan import Plan, Setting
 from splitbrain.plan.flags import format_flag
+from splitbrain.plan.groups import APPLICATION
 from splitbrain.plan.plan import MOVE_FIELD, Fields, build_plan, replace_fault_aliases
 from splitbrain.verdicts.hierarchy import choose_workload
 
@@ -149,7 +150,7 @@ def find_environments_with(option_name: str) -> list[str]:
 def _add_implied_fields(fields: Fields) -> Fields:
     """Add the system and the environment that the user's other fields imply, unless those are set."""
     plan = build_plan(fields)
-    has_image = bool(plan.options.get("image"))
+    has_image = bool(plan.options.get("image")) or any(group.image for group in plan.list_groups().values())
     implied = {"on": "docker"} if has_image else {}
     if has_image or CLIENT.name in plan.options or "server" in plan.options or environment_traits(plan.on).attaches:
         implied["system"] = CustomServer.name
@@ -183,10 +184,11 @@ def _build_plan_with_defaults(fields: Fields, system_name: str, system: System, 
 def _with_addresses_of_url(plan: Plan, clients: UrlClients, environment: EnvironmentKind) -> Plan:
     """Take the nodes' addresses, or their port, from the URL in `--client`, unless the plan names them."""
     [(host, port), *_] = clients.url.hosts
+    is_server_port = environment.attaches or not plan.has_role(APPLICATION)  # a group on Docker has its own
     implied: dict[str, Setting] = {}
     if clients.url.is_fixed and any(option.name == "addresses" for option in environment.options):
         implied["addresses"] = clients.list_fixed_addresses()
-    elif plan.system == CustomServer.name and host == "{host}" and port.isdecimal():
+    elif plan.system == CustomServer.name and host == "{host}" and port.isdecimal() and is_server_port:
         implied["server_port"] = int(port)
     missing = {name: value for name, value in implied.items() if not plan.options.get(name)}
     return msgspec.structs.replace(plan, options={**plan.options, **missing})

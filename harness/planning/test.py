@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
@@ -62,6 +63,7 @@ class Test:
         """Return a new environment with the plan's seed and world. It has not started anything."""
         environment = self.environment(self.plan.seed, self.base_image)
         environment.system = self.system
+        environment.groups = self.plan.list_groups()
         environment.needs = find_needs(self.plan)
         if isinstance(environment, Traced):
             environment.configure(self.plan.world)
@@ -71,6 +73,7 @@ class Test:
         """Return once the servers and the clients are ready. Raises `SetupError` after `timeout_s`."""
         deadline_s = asyncio.get_running_loop().time() + timeout_s
         await self.system.wait_ready(cluster, self.settings, timeout_s)
+        await cluster.wait_for_groups(max(0, math.ceil(deadline_s - asyncio.get_running_loop().time())))
         await self.clients.set_up_clients(cluster, self.settings, deadline_s)
 
     async def cluster_status(self, cluster: Cluster) -> ClusterStatus:

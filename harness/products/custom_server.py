@@ -13,8 +13,8 @@ import re
 import signal
 import subprocess
 from collections import Counter
-from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from itertools import cycle
 from pathlib import Path
 from types import MappingProxyType
@@ -27,6 +27,7 @@ from splitbrain.harness.clients.programs import format_address
 from splitbrain.harness.clients.urls import find_url_clients
 from splitbrain.harness.products import custom_image
 from splitbrain.harness.products.placeholders import (
+    check_group_lists,
     fill_placeholders,
     has_first_node_variant,
     list_port_names,
@@ -45,6 +46,7 @@ from splitbrain.interfaces.protocols import Cluster, Option
 from splitbrain.interfaces.system import POLL_S, System
 from splitbrain.plan import Plan
 from splitbrain.plan.flags import format_flag
+from splitbrain.plan.groups import APPLICATION, REPLICAS, SERVER_FIELDS, Group, number_nodes
 from splitbrain.plan.paths import ROOT_MARK
 from splitbrain.plan.plan import START_OPTIONS
 
@@ -83,6 +85,19 @@ ONLY_LEADER_ANSWERS: Final = Option("only_leader_answers", False, "whether only 
 def fill_in(command: str, node: Node, members: Members) -> str:
     """Replace the choices and placeholders in a command. The values of placeholders are quoted for the shell."""
     return fill_placeholders(insert_values(command), node, members.nodes)
+
+
+@contextmanager
+def naming_group(name: str) -> Iterator[None]:
+    """Make the errors of the block name a group, and its fields instead of the flags that the replicas have."""
+    try:
+        yield
+    except (PlanError, InfrastructureError) as error:
+        if name != REPLICAS:
+            fields = {format_flag(field): field for field in SERVER_FIELDS}
+            text = re.sub(r"--[a-z-]+", lambda flag: fields.get(flag[0], flag[0]), str(error))
+            error.args = (f"groups.{name}: {text}",)
+        raise
 
 
 def parse_leader_output(output: str, node: str, names: Mapping[str, Sequence[str]]) -> str | None:
@@ -129,6 +144,7 @@ class CustomServer(System):
 
     Attributes:
         settings: The options of the plan.
+        groups: The system that starts each group of the plan; empty if the servers are already running.
     """
 
     name = "custom"
@@ -181,6 +197,7 @@ class CustomServer(System):
         NORMAL_EXITS,
     )
     settings: Mapping[str, Any] = {option.name: option.default for option in options}
+    groups: Mapping[str, CustomServer] = MappingProxyType({})
     _current_directory = ""  # set if the servers run on this machine
     _image = Image("", "")
     _first_listened_s = 0.0
@@ -216,17 +233,11 @@ class CustomServer(System):
             raise PlanError("--server-args is for the command of an --image. With --server, write the arguments there.")
         if needs_image and not settings.get("image"):
             raise PlanError("Specify the image that your server runs in: --image IMAGE, such as python:3.12.")
-        ports = _assign_ports(int(settings["server_port"]) or DEFAULT_PORT, settings)
-        for name in SERVER_COMMANDS:
-            reject_typos(format_flag(name), settings[name])
-            reject_unknown_ports(format_flag(name), insert_values(settings[name]), ports)
-        samples = Members(tuple(Address(name, name, ports, self.data) for name in plan.node_names()))
-        for node in samples.nodes:
-            _fill_in_start(settings, node, samples)  # raises now if one is malformed
 
-        system = copy.copy(self)
-        system.settings = settings
-        system.ports = ports
+        system = self._with_settings(settings)
+        if not environment.attaches:
+            system.groups = {name: system._build_group(name, group) for name, group in plan.list_groups().items()}
+        system._check_placeholders(plan)
         system._fault_commands = [without_roles(command) for command in plan.list_fault_commands(on="host")]
         settings["commands_on"] = settings["commands_on"] if needs_image else "host"
         local_commands = [*system._list_host_commands("leader", "init", "ready"), *system._fault_commands]
@@ -240,6 +251,51 @@ class CustomServer(System):
             system._current_directory = str(Path(roots[0]).absolute() if roots else Path.cwd())
         system.files()  # raises now if one is missing
         return system
+
+    def _with_settings(self, settings: Mapping[str, Any]) -> Self:
+        """Return a copy with these settings, and the ports that they name. Raises PlanError for a typo in them."""
+        system = copy.copy(self)
+        system.settings = settings
+        system.ports = _assign_ports(int(settings["server_port"]) or DEFAULT_PORT, settings)
+        for name in SERVER_COMMANDS:
+            reject_typos(format_flag(name), settings[name])
+            reject_unknown_ports(format_flag(name), insert_values(settings[name]), system.ports)
+        return system
+
+    def _build_group(self, name: str, group: Group) -> CustomServer:
+        """Return the system that starts a group. Of the plan's options, it shares the files and the time limits."""
+        settings = {**CustomServer.settings, "server_files": self.settings["server_files"], **group.list_options()}
+        if group.role == APPLICATION and (clients := find_url_clients(self.settings)):
+            [(_, port), *_] = clients.url.hosts
+            settings["client"] = self.settings["client"]
+            settings["server_port"] = group.server_port or (int(port) if port.isdecimal() else 0)
+        limits = {option: self.settings.get(option) for option in ("start_limit", "stop_limit")}
+        system = CustomServer().with_lifecycle(limits | {"normal_exits": "any" if group.is_restarted else ""})
+        with naming_group(name):
+            if group.server and group.server_args:
+                raise PlanError("server_args is for the command of the image. With server, write the arguments there.")
+            if not 0 <= group.server_port <= PORT_MAX:
+                raise PlanError(f"server_port must be from 1 to {PORT_MAX}.")
+            return system._with_settings(settings)
+
+    def _check_placeholders(self, plan: Plan) -> None:
+        """Fill in the commands of all nodes with sample addresses. Raises PlanError if one is malformed."""
+        systems = {REPLICAS: self, **self.groups}
+        samples: dict[str, Sequence[Node]] = {}
+        for group, names in {REPLICAS: plan.node_names(), **number_nodes(plan.list_groups(), plan.nodes)}.items():
+            members = Members((), groups=samples)
+            ports = systems.get(group, self).ports
+            members.nodes = tuple(Address(name, name, ports, self.data, members=members) for name in names)
+            samples[group] = members.nodes
+        for group, system in systems.items():
+            for node in samples[group]:
+                with naming_group(group):
+                    for name in SERVER_COMMANDS:
+                        check_group_lists(insert_values(system.settings[name]), node)
+                    _fill_in_start(system.settings, node, node.members)
+        for command in map(without_roles, plan.list_fault_commands()):
+            if self.ports.keys() >= set(list_port_names(command)):  # else `check_fault_commands` rejects it
+                check_group_lists(command, samples[REPLICAS][0])
 
     def with_image(self, image: Image) -> Self:
         """Implements `AdaptsToImage`. Unless the server gets `{data}`, the image's only volume is the node's disk."""
@@ -392,12 +448,16 @@ class CustomServer(System):
 
     async def is_node_ready(self, cluster: Cluster, node: str) -> bool:
         members = self.members_of(cluster)
+        if node in cluster.group_roles:
+            group = next((name for name in self.groups if members[node] in members.groups[name]), None)
+            return group is None or not await self.groups[group]._why_not_ready(members[node], members[node].members)
         return node in cluster.backend_nodes or not await self._why_not_ready(members[node], members)
 
     async def explain_not_ready(self, cluster: Cluster) -> str:
         """The cluster is ready once every node is, and the leader command, if there is one, names a leader."""
         members = self.members_of(cluster)
-        nodes = [members[name] for name in cluster.client_facing_nodes]  # they reflect their backends' readiness
+        # An application is ready only if its backends are.
+        nodes = [node for node in members.nodes if node.name not in cluster.backend_nodes]
         reasons = await asyncio.gather(*(self._why_not_ready(node, members) for node in nodes))
         by_node = zip(nodes, reasons, strict=True)
         missing = "; ".join(f"{node.name}: {reason}" for node, reason in by_node if reason)

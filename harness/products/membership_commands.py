@@ -54,7 +54,8 @@ class CommandMembership:
     def choose_targets(self) -> Nodes:
         if self.view.taken:
             raise NotNow(f"{' '.join(sorted(self.view.taken))} has not been added again yet")
-        free = [node for node in self._context.choose_nodes(self.view) if node not in self.view.held]
+        running = set(self._cluster.nodes) - self.view.held
+        free = [node for node in self._context.choose_nodes(self.view) if node in running]
         if not free:
             raise NotNow(f"the cluster has no running {self._context.target}")
         return (self._context.random.choice(free),)

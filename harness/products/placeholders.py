@@ -5,6 +5,7 @@
     {peers} {addresses} {others} {each}      lists of nodes (`LISTS`); `{first}` is a list of one
     {addresses:raft}                         a list with another port
     {addresses:http://{host}:{port}}         a list with this text for each node
+    {etcd.addresses} {replicas.first}        a list of the nodes of another group
     {if-first:TEXT} {unless-first:TEXT}      text for the first node only, or for all others
     {if-wiped:TEXT} {unless-wiped:TEXT}      likewise for a node that a membership change has wiped
     {leader} {follower} {leader:{host}}      in the commands of faults: the name of such a node, or a text for it
@@ -30,7 +31,8 @@ LISTS: Final = ("peers", "addresses", "others", "each", "first")
 CONDITIONS: Final = ("if-first", "unless-first", "if-wiped", "unless-wiped")
 NAMES: Final = (*VALUES, *LISTS)
 CLIENT_PORT: Final = "client"
-OPENING: Final = re.compile(r"(?<!\$)\{(" + "|".join((*NAMES, *CONDITIONS)) + r")([:}])")
+GROUP_PREFIX: Final = r"(?:[A-Za-z][\w-]*\.(?=" + "|".join(LISTS) + "))?"
+OPENING: Final = re.compile(r"(?<!\$)\{" + GROUP_PREFIX + "(" + "|".join((*NAMES, *CONDITIONS)) + r")([:}])")
 PORT_NAME: Final = re.compile(r"[A-Za-z][\w-]*")
 ROLE_OPENING: Final = re.compile(r"(?<!\$)\{(leader|follower)([:}])")
 WORD_IN_BRACES: Final = re.compile(r"(?<![$%{])\{([A-Za-z][\w-]*)\}")
@@ -62,6 +64,7 @@ class _Placeholder(NamedTuple):
     argument: str | None
     start: int
     stop: int
+    group: str = ""
 
 
 # ── filling in ───────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -73,7 +76,12 @@ def fill_placeholders(command: str, node: Node, nodes: Sequence[Node]) -> str:
     Args:
         node: The node that the command is for.
         nodes: All nodes, in order. They have every port that the command names.
+
+    Raises:
+        PlanError: It names a group that does not exist, or a port that the group does not have.
     """
+    if all(other.name != node.name for other in nodes):
+        nodes = node.members.nodes  # those of its own group
     parts = []
     position = 0
     for placeholder in _find_placeholders(command):
@@ -99,6 +107,8 @@ def _fill(placeholder: _Placeholder, node: Node, nodes: Sequence[Node]) -> str:
 
 def _fill_list(placeholder: _Placeholder, node: Node, nodes: Sequence[Node]) -> str:
     name = placeholder.name
+    if placeholder.group:
+        nodes = _find_group(placeholder, node)
     listed = nodes
     if name == "first":
         listed = nodes[:1]
@@ -116,6 +126,17 @@ def _fill_list(placeholder: _Placeholder, node: Node, nodes: Sequence[Node]) -> 
     return (" " if name == "each" else ",").join(entries)
 
 
+def _find_group(placeholder: _Placeholder, node: Node) -> Sequence[Node]:
+    """Return the nodes of the group that a list names."""
+    groups = node.members.groups
+    name = placeholder.group
+    where = f"{{{name}.{placeholder.name}}}"
+    if name not in groups:
+        raise PlanError(f"{where}: the plan has no group {name!r}.{suggest_name(name, groups)}")
+    reject_unknown_ports(where, f"{{addresses:{placeholder.argument or CLIENT_PORT}}}", groups[name][0].ports)
+    return groups[name]
+
+
 def list_port_names(command: str) -> list[str]:
     """List the ports that a command names besides the clients' port, in the order of their first use.
 
@@ -124,7 +145,7 @@ def list_port_names(command: str) -> list[str]:
     """
     names: list[str] = []
     for placeholder in _find_placeholders(command):
-        argument = placeholder.argument or ""
+        argument = "" if placeholder.group else placeholder.argument or ""
         if placeholder.name not in CONDITIONS and PORT_NAME.fullmatch(argument):
             names.append(argument)
         else:
@@ -141,7 +162,7 @@ def names_own_port(command: str) -> bool:
     """Whether a command has `{port}` for its own node, and not only in a list of nodes."""
     return any(
         names_own_port(argument or "") if name in CONDITIONS else name == "port" and argument in (None, CLIENT_PORT)
-        for name, argument, _, _ in _find_placeholders(command)
+        for name, argument, *_ in _find_placeholders(command)
     )
 
 
@@ -152,7 +173,7 @@ def has_first_node_variant(command: str) -> bool:
 
 def fill_roles(command: str, roles: Mapping[str, Node], nodes: Sequence[Node]) -> str:
     """Replace `{leader}` and `{follower}` by the names of these nodes. After a colon, they take what `{first}` does."""
-    for name, argument, start, stop in reversed(list(_find_placeholders(command, ROLE_OPENING))):
+    for name, argument, start, stop, _ in reversed(list(_find_placeholders(command, ROLE_OPENING))):
         text = argument or "{node}"
         node = roles[name]
         if PORT_NAME.fullmatch(text):
@@ -176,14 +197,15 @@ def _find_placeholders(command: str, opening: re.Pattern[str] = OPENING) -> Iter
     position = 0
     while match := opening.search(command, position):
         name, ending = match.groups()
+        group = command[match.start() + 1 : match.start(1)].removesuffix(".")
         position = match.end()
         if ending == "}":
             if name not in CONDITIONS:
-                yield _Placeholder(name, None, match.start(), position)
+                yield _Placeholder(name, None, match.start(), position, group)
             continue
         closing = _find_closing_brace(command, position)
         if closing is not None and _takes_argument(name, command[position:closing]):
-            yield _Placeholder(name, command[position:closing], match.start(), closing + 1)
+            yield _Placeholder(name, command[position:closing], match.start(), closing + 1, group)
             position = closing + 1
 
 
@@ -238,6 +260,17 @@ def reject_unknown_ports(flag: str, command: str, known: Collection[str]) -> Non
             raise PlanError(
                 f"{flag}: there is no port {name!r}.{suggest_name(name, known)}"
                 f" A port exists once --server has {{port:{name}}}. If its number is fixed, write the number."
+            )
+
+
+def check_group_lists(command: str, node: Node) -> None:
+    """Raise PlanError if a command names a group that does not exist, or names a group in anything but a list."""
+    filled = fill_placeholders(command, node, node.members.nodes)
+    for name in node.members.groups:
+        if match := re.search(rf"(?<![$%{{])\{{{re.escape(name)}(\.\w+|(?=[:}}]))", filled):
+            raise PlanError(
+                f"{match[0]}…}} is not a placeholder. A group is a list of nodes, as in {{{name}.addresses}},"
+                f" {{{name}.addresses:{{host}}:2379}} or {{{name}.first:{{host}}}}."
             )
 
 

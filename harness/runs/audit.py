@@ -482,7 +482,12 @@ def limit_final_audit_s(lifecycle: Lifecycle, nodes: int) -> float:
 def can_audit(test: Test) -> bool:
     """Whether a run has replicas that should agree, and a way to read them."""
     plan = test.plan
-    if plan.nodes < 2 or plan.has_roles or not test.system.lifecycle.converges or not test.workload.compares_replicas:
+    if (
+        plan.nodes < 2
+        or not plan.calls_replicas
+        or not test.system.lifecycle.converges
+        or not test.workload.compares_replicas
+    ):
         return False
     if test.clients.has_replica_method("read_replica") or test.clients.has_replica_method("digest_replica"):
         return True

@@ -127,7 +127,7 @@ def check_fault_commands(test: Test) -> None:
                 f"""custom_faults.{name} needs the command 'heal'. If there is nothing to undo: heal = "true"."""
             )
         if custom.target:
-            validate(custom.target, plan.node_names())
+            validate(custom.target, plan.all_node_names())
     if plan.switchover and not plan.switchover.verify and not _reports_leader(test):
         raise PlanError("A switchover needs evidence: set the option leader_command, or switchover.verify.")
     if plan.membership and plan.membership.wipe and test.environment.attaches:

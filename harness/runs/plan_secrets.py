@@ -24,7 +24,8 @@ def register_secrets(fields: Plan | Fields) -> None:
     for name, values in plan.find_passwords().items():
         for value in values:
             redaction.add(value, name)
-    for text in [*plan.options.values(), *plan.list_fault_commands()]:
+    of_groups = [value for group in plan.list_groups().values() for value in group.list_options().values()]
+    for text in [*plan.options.values(), *of_groups, *plan.list_fault_commands()]:
         if isinstance(text, str):
             redaction.add_text(text)
     for option in http_requests.OPTIONS:

@@ -24,6 +24,7 @@ from splitbrain.harness.planning.default_faults import (
     NEEDED,
     names_faults,
 )
+from splitbrain.harness.planning.groups import check_groups
 from splitbrain.harness.planning.resolve import Survey, resolve
 from splitbrain.harness.planning.selection import Selection, fill_in_options, find_system, select
 from splitbrain.harness.planning.test import Test
@@ -69,9 +70,11 @@ def prepare_test(
     """
     register_secrets(plan)  # before any error can quote the plan
     selection = select(plan, system=system, workload=workload)
+    check_groups(selection)
     declare_custom_faults(selection.plan)
     environment = selection.environment(selection.plan.seed, base_image)
     environment.system = selection.system
+    environment.groups = selection.plan.list_groups()
     test = replace(resolve(selection, _survey(environment, selection)), base_image=base_image)
 
     check_fault_commands(test)
@@ -168,8 +171,8 @@ def _suggest_options(test: Test) -> str:
     """Return a sentence with the options that would let this test run on this machine; "" if there are none."""
     current = test.plan.on
     others = [on for on, kind in all_environments().items() if on != current and not kind.attaches]
-    if test.environment.attaches and isinstance(test.system, CustomServer):
-        others = []  # nothing says how these servers start
+    if test.plan.groups or (test.environment.attaches and isinstance(test.system, CustomServer)):
+        others = []  # nothing says how these servers start elsewhere
     # A default run needs only some of its faults. It leaves out the others where the environment lacks them.
     kinds = NEEDED if test.plan.scenarios else test.plan.nemesis
     suggestions = []

@@ -96,7 +96,7 @@ class Runs(Probe):
     name = RUNS
 
     def list_nodes(self) -> Sequence[str]:
-        return self.run.cluster.nodes if self.run.servers.sees_states else []
+        return self.run.cluster.all_nodes if self.run.servers.sees_states else []
 
     async def check(self, node: str) -> str:
         servers = self.run.servers

@@ -96,7 +96,7 @@ class ServerWatch:
 
     async def refresh_dead(self) -> None:
         """Query every node now. An exit may not have been noticed yet."""
-        await self._update_dead(self._cluster.nodes)
+        await self._update_dead(self._cluster.all_nodes)
 
     async def wait_ready(self, timeout_s: float) -> None:
         """Like `System.wait_ready`, but also raise SetupError as soon as a server exits at every restart."""
@@ -121,15 +121,15 @@ class ServerWatch:
         if cluster.processes is None:
             return []
         async with deadline("recover", QUERY_S):
-            states = await asyncio.gather(*map(cluster.processes.state, cluster.nodes), return_exceptions=True)
+            states = await asyncio.gather(*map(cluster.processes.state, cluster.all_nodes), return_exceptions=True)
         if errors := [str(state) for state in states if isinstance(state, BaseException)]:
             raise InfrastructureError(" ".join(errors))
-        return [f"{node} {state}" for node, state in zip(cluster.nodes, states, strict=True) if state != RUNNING]
+        return [f"{node} {state}" for node, state in zip(cluster.all_nodes, states, strict=True) if state != RUNNING]
 
     @property
     def lacks_majority(self) -> bool:
         """Whether so many servers are dead that the others need not serve."""
-        return leaves_no_majority(self.dead, self._cluster.nodes)
+        return any(leaves_no_majority(self.dead.intersection(nodes), nodes) for nodes in self._test.plan.list_quorums())
 
     def find_unexpected_exit(self, events: Sequence[Op]) -> ServerExit | None:
         """Return the first exit that is a violation, based on the history so far."""

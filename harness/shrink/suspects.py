@@ -17,7 +17,14 @@ from msgspec.structs import replace
 
 from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.faults.schedule.pacing import WAIT_SHARE
-from splitbrain.harness.faults.targets import FOLLOWER, SPARED, VOTER
+from splitbrain.harness.faults.targets import (
+    ALL_COORDINATORS,
+    FOLLOWER,
+    ONE_APPLICATION,
+    ONE_COORDINATOR,
+    SPARED,
+    VOTER,
+)
 from splitbrain.history.circumstances import ELECTING, LEADER, LEASE_HOLDER, OLD_LEADER
 from splitbrain.history.faults import FaultWindow, fault_windows
 from splitbrain.history.holders import LOCK_HOLDER
@@ -262,7 +269,7 @@ def _needs_role_target(suspect: Suspect, positions: Container[int]) -> bool:
 
 def _knows_roles(suspect: Suspect, nodes: Sequence[str]) -> bool:
     window = suspect.window
-    if len(nodes) <= 1 or not window.nodes:
+    if len(nodes) <= 1 or not window.nodes or not set(window.nodes) <= set(nodes):  # the last: a node of a group
         return False
     # During an election, there is no leader and so there are no followers.
     return len(window.roles) == len(window.nodes) and window.phase != ELECTING
@@ -285,6 +292,9 @@ _TARGETS: Final = {
     LEADER: "the leader",
     OLD_LEADER: "the old leader",
     VOTER: "a voter",
+    ONE_COORDINATOR: "a coordinator",
+    ALL_COORDINATORS: "all coordinators",
+    ONE_APPLICATION: "a node of the application",
     SPARED: "another follower",
     "majority": "a majority",
     LEASE_HOLDER: "the leaseholder",

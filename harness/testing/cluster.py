@@ -334,7 +334,7 @@ class DrivenRun:
                 f"This cluster is not prepared for the fault {fault.kind}: add nemesis=[{fault.kind!r}] to its plan."
             )
         fault = expand_service_targets(fault, plan)
-        validate(fault.target, plan.node_names())
+        validate(fault.target, plan.all_node_names())
         check_programs(replace(plan, faults=(fault,)), self.test.system)
         check_lists(replace(plan, faults=(fault,)), self.test.system, (), observed=False)
 

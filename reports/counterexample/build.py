@@ -80,7 +80,8 @@ def build_counterexample(result: Result, sources: CounterexampleSources) -> Coun
 
 def _build_node_rows(result: Result, sources: CounterexampleSources) -> dict[str, NodeRow]:
     """Build a row for each node of the plan, or else for each node that a fault or a log names."""
-    count = result.plan.get("nodes")
+    services = result.plan.get("services")  # they include the nodes of groups
+    count = len(services) if isinstance(services, list | tuple) else result.plan.get("nodes")
     if isinstance(count, int) and 0 < count <= NODES_MAX:
         names = [f"n{number}" for number in range(1, count + 1)]
     else:
@@ -103,8 +104,13 @@ def _with_service_names(rows: Sequence[NodeRow], result: Result) -> Sequence[Nod
         return rows  # the plan gives no roles
     if len(services) != len(rows):
         return rows
-    pairs = zip(rows, services, strict=True)
-    return [replace(row, service=sanitize(service.name), is_behind=not service.is_called) for row, service in pairs]
+    has_groups = any(service.group for service in services)
+    return [
+        row
+        if service.name == row.node and has_groups
+        else replace(row, service=sanitize(service.name), is_behind=not service.is_called and not has_groups)
+        for row, service in zip(rows, services, strict=True)
+    ]
 
 
 def _list_forced_kills(result: Result, sources: CounterexampleSources) -> tuple[str, ...]:

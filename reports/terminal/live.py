@@ -424,7 +424,7 @@ class LivePanel:
         """Draw a row for each node, with its fault and its last log line. Many nodes share one row, without logs."""
         active = [window for window in self._windows.values() if window.stop_ns is None]
         fault_kinds = {node: window.kind for window in active for node in window.nodes}
-        rows = {node: _one_line(f"{name_services(node, self._services)} ") for node in self._plan.node_names()}
+        rows = {node: _one_line(f"{name_services(node, self._services)} ") for node in self._plan.all_node_names()}
         for node, row in rows.items():
             if node in fault_kinds:
                 row.append(fault_kinds[node], "yellow")
@@ -495,7 +495,7 @@ def format_title(plan: Plan) -> str:
         faults += ", and a rolling upgrade"
     parts = (
         f"{name_system(plan.system, plan.options)} / {plan.workload} on {plan.on}",
-        format_count(plan.nodes, "node"),
+        format_count(len(plan.all_node_names()), "node"),
         format_count(plan.concurrency, "client"),
         f"{plan.rate:g} ops/s for {plan.time_limit_s:g} s",
         faults,

@@ -28,7 +28,7 @@ from rich.text import Text
 
 from splitbrain.archive.store import Run
 from splitbrain.base.plugin_files import add_to_command
-from splitbrain.base.words import format_count
+from splitbrain.base.words import format_count, name_services
 from splitbrain.interfaces.failover import find_failover
 from splitbrain.reports.counterexample import Counterexample
 from splitbrain.reports.counterexample.nodes import describe_versions
@@ -269,7 +269,8 @@ def _format_cause(counterexample: Counterexample, wrapper: _LineWrapper) -> list
 
 def _format_services(counterexample: Counterexample, wrapper: _LineWrapper) -> list[Text]:
     """List which service each node belongs to, if services have roles."""
-    clauses = [f"{row.node} is {row.service}" for row in counterexample.nodes if row.service]
+    services = {row.node: row.service for row in counterexample.nodes if row.service}
+    clauses = [f"{node} is {name_services(node, services)}" for node in services]
     if not clauses:
         return []
     return wrapper.label("nodes", ", ".join(clauses), max_lines=2)

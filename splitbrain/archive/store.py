@@ -152,7 +152,10 @@ class Run:
             UsageError: There is none, or it is malformed.
         """
         plan = self.decode("plan.json", Plan)
-        if max(plan.nodes, plan.concurrency) > _MEMBERS_MAX:
+        if (
+            max(plan.nodes + sum(abs(group.nodes) for group in plan.list_groups().values()), plan.concurrency)
+            > _MEMBERS_MAX
+        ):
             raise UsageError(f"{self.path / 'plan.json'}: is broken: it has over {_MEMBERS_MAX:,} nodes or clients.")
         return plan
 

@@ -41,6 +41,7 @@ UNDO_FUNCTIONS: Final = {
     "stopped container": "splitbrain.harness.environments.compose.undo:start_container",
     "fault": "splitbrain.harness.runs.custom_faults:heal_fault",
     "firewall rules": "splitbrain.harness.environments.compose.undo:remove_rules",
+    "clock skew": "splitbrain.harness.environments.compose.undo:reset_clock",
     "test data": "splitbrain.harness.runs.leftover_data:remove_test_data",
     "link": "splitbrain.base.host_resources:remove_link",
     "namespace": "splitbrain.base.host_resources:remove_namespace",
@@ -51,7 +52,7 @@ UNDO_FUNCTIONS: Final = {
 Entries are undone in this order. Data can be removed only once the faults are healed. Links come before namespaces,
 because the kernel removes the links of a deleted namespace only some time later.
 """
-FAULT_KINDS: Final = ("paused container", "stopped container", "fault", "firewall rules")
+FAULT_KINDS: Final = ("paused container", "stopped container", "fault", "firewall rules", "clock skew")
 """The entry types that are faults. No run starts while one of them is left over."""
 MANUAL: Final = "manual"
 """The entry type for a change that splitbrain cannot undo. It is removed once it has been reported to the user."""

@@ -12,12 +12,14 @@ from __future__ import annotations
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pkgutil import resolve_name
+from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, Literal
 
 from splitbrain.base import clock, registry
 from splitbrain.base.errors import PlanError
 from splitbrain.interfaces.progress import ProgressCallback, ignore_progress
 from splitbrain.interfaces.protocols import Simulated
+from splitbrain.plan.groups import Group
 
 if TYPE_CHECKING:
     import asyncio
@@ -40,6 +42,7 @@ class Environment:
         outlasts_crashes: The `FaultKind.uses` of the disk faults that stay while a server crashes and starts again.
         needs: The subset of `faults` that the plan uses. Slow or intrusive features are set up only if needed.
         system: The system under test, for validation that depends on it; None without a plan.
+        groups: Those of the plan. `cluster` adds their nodes to those that it is given.
         undo_log: The run's undo log, for changes to the user's system; None outside a run.
     """
 
@@ -49,6 +52,7 @@ class Environment:
     outlasts_crashes: frozenset[str] = frozenset()
     needs: frozenset[str] = frozenset()
     system: Deployment | None = None
+    groups: Mapping[str, Group] = MappingProxyType({})
     undo_log: UndoLog | None = None
 
     @property
@@ -153,7 +157,7 @@ class EnvironmentKind:
         is_remote: Nodes are other machines. The user lists them, and their clocks may differ from ours.
         attaches: The servers are running already, so the environment does not start them.
         may_have_users: The servers may serve others too, so they get large values only if the user asks for that.
-        has_containers: Each node is a container, in which the commands of faults can run.
+        has_containers: Each node is a container, in which the commands of faults can run. Plans may have groups.
     """
 
     summary: str

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import chain
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Protocol, Self, runtime_checkable
 
@@ -185,6 +186,7 @@ class Members:
         name: The name of the table, topic or bucket that clients use.
         login: Arguments for the product's driver that replace its own, from the URL in `--client`.
         wiped: The nodes whose data the plan's `membership` has wiped at some time.
+        groups: The nodes of each group of the plan, and the replicas, by the name that placeholders use.
     """
 
     nodes: tuple[Node, ...]
@@ -194,9 +196,10 @@ class Members:
     name: str = "splitbrain"
     login: Mapping[str, Any] = field(default_factory=dict, repr=False)
     wiped: set[str] = field(default_factory=set, repr=False)
+    groups: Mapping[str, Sequence[Node]] = field(default_factory=dict, repr=False)
 
     def __getitem__(self, name: str) -> Node:
-        return next(node for node in self.nodes if node.name == name)
+        return next(node for node in chain(self.nodes, *self.groups.values()) if node.name == name)
 
     def find(self, host: str, port: int) -> Node | None:
         """Return the node that has this address. The host alone is ambiguous: nodes may share one.

@@ -29,6 +29,7 @@ from splitbrain.history.op import Op
 from splitbrain.history.servers import Overrun, ServerExit
 from splitbrain.interfaces.conditions import Condition
 from splitbrain.interfaces.product_protocol import Image, Members, Node
+from splitbrain.plan.groups import APPLICATION
 from splitbrain.plan.plan import Service
 from splitbrain.plan.script import FileOperation, Trigger
 from splitbrain.randomness.streams import Random, Streams
@@ -449,7 +450,8 @@ class Cluster:
     """Nodes that are up, with the system started on them. Each environment has a subclass.
 
     Attributes:
-        nodes: Names, in order.
+        nodes: Names, in order, without the nodes of groups.
+        group_roles: The role of each node of a group (`splitbrain/plan/groups.py`).
         net, processes, clocks, disks: The fault interfaces; None where the environment has none.
         files: None unless real servers are traced.
         proxy: None unless the plan has faults between clients and servers. The controller sets it.
@@ -462,10 +464,11 @@ class Cluster:
         aliases: The names by which the servers know each node, if they are not "n1" and "n2".
         offline: The nodes that have no network now, because their server is stopped.
         unlinked: The nodes outside the network in which faults act. Their links cannot be probed.
-        backend_nodes: The nodes that no client connects to, such as the database behind an application.
+        backend_nodes: The dependencies of an application, if `Plan.is_application`. No client connects to them.
     """
 
     nodes: tuple[str, ...] = ()
+    group_roles: Mapping[str, str] = MappingProxyType({})
     net: Net | None = None
     processes: Processes | None = None
     clocks: Clocks | None = None
@@ -486,7 +489,16 @@ class Cluster:
     @property
     def client_facing_nodes(self) -> tuple[str, ...]:
         """The nodes that clients connect to, as in `Plan.client_facing_nodes`."""
-        return tuple(node for node in self.nodes if node not in self.backend_nodes)
+        application = tuple(node for node, role in self.group_roles.items() if role == APPLICATION)
+        return application or tuple(node for node in self.nodes if node not in self.backend_nodes)
+
+    @property
+    def all_nodes(self) -> tuple[str, ...]:
+        """`nodes`, followed by the nodes of the groups."""
+        return (*self.nodes, *self.group_roles)
+
+    async def wait_for_groups(self, timeout_s: float) -> None:
+        """Return once the nodes of all groups are ready. Raises `SetupError` if one exits, or after `timeout_s`."""
 
     def address(self, node: str) -> tuple[str, int]:
         """Return the host and port where a client reaches the node's server."""
@@ -605,7 +617,7 @@ class HasServices(Protocol):
     """An environment whose nodes may belong to services with different roles."""
 
     def list_services(self, options: Mapping[str, Any]) -> tuple[Service, ...]:
-        """Return the service of each node, the client-facing ones first; () if these options give no roles."""
+        """Return the service of each node, those of groups last; () if these options give no roles."""
 
 
 @runtime_checkable

@@ -299,7 +299,8 @@ class Deployment:
                 await asyncio.sleep(POLL_S)
 
         if not members.formed and await self.needs_forming(cluster):
-            await wait_for(lambda: _find_unreachable_nodes([members[node] for node in cluster.client_facing_nodes]))
+            servers = [node for node in members.nodes if node.name not in cluster.backend_nodes]
+            await wait_for(lambda: _find_unreachable_nodes(servers))
             left_s = timeout_s - (loop.time() - began_s)
             await self._form(cluster, options, left_s)
         await wait_for(lambda: self.explain_not_ready(cluster))
@@ -457,7 +458,7 @@ class Deployment:
         """Raise SetupError, with the exit status and the last log lines, if a program has exited unexpectedly."""
         if cluster.members is None:
             return  # the simulation reports crashes itself, and a task here would change its order of events
-        exits = await asyncio.gather(*(cluster.exited(node) for node in cluster.nodes))
+        exits = await asyncio.gather(*(cluster.exited(node) for node in cluster.all_nodes))
         reasons = [reason for reason in exits if reason is not None]
         if reasons:
             raise SetupError(_join_exits(reasons))

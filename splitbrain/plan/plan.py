@@ -20,6 +20,7 @@ from splitbrain.base.errors import PlanError, find_closest_name, suggest_name
 from splitbrain.base.memory import read_bounded
 from splitbrain.base.system_files import short_name
 from splitbrain.base.words import name_services
+from splitbrain.plan.groups import APPLICATION, COORDINATOR, Group, map_nodes, number_nodes
 from splitbrain.plan.paths import resolve_paths
 from splitbrain.plan.script import PlannedFault, PlannedOp
 
@@ -61,17 +62,19 @@ class Thresholds(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_onl
     success_share_min: float | None = None
 
 
-class Service(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
+class Service(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True, omit_defaults=True):
     """The service that a node belongs to, and its role.
 
     Attributes:
         is_called: Whether clients send their operations to it.
         is_hit: Whether faults target it. The other side of a partition may be any node.
+        group: The name of its group in the plan; "" if it is in none.
     """
 
     name: str
     is_called: bool
     is_hit: bool
+    group: str = ""
 
     @property
     def is_targeted_dependency(self) -> bool:
@@ -163,7 +166,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
     Attributes:
         name: What reports call it. It does not affect the run or the digest.
         system, workload, on: Registered names; `on` is the environment.
-        nodes: The number of nodes. They are called n1, n2, ...
+        nodes: The number of nodes, without those of `groups`. They are called n1, n2, ...
         concurrency: The number of client workers.
         rate: Operations per second, over all workers together.
         time_limit_s: The length of the main phase.
@@ -174,7 +177,8 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
             auto is random, except that a run on real nodes begins by partitioning the leader until it is replaced.
             With a suffix, as in leader:sentinel, process faults affect only that program of these nodes.
         partition: The shape of partitions: halves, random-halves, isolate, blocks, majorities-ring, bridge, one-way,
-            mute or deaf. auto isolates the target, or picks random halves if the target is random.
+            mute, deaf, from-coordinators, from-replicas or no-quorum.
+            auto isolates the target, or picks random halves if the target is random.
         interval_s: The mean pause between faults.
         duration_s: The mean length of one fault. A run that is too short for one fault of each type shortens both.
         combine: Whether faults of different types may overlap.
@@ -199,7 +203,8 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
         watch_files: Whether to count the servers' file system calls by phase, even without crash points.
         thresholds: The required availability.
         world: On `sim`, the simulation settings that differ from the defaults (docs/reference/environments.md).
-        services: The service of each node, if they have roles. `resolve` gets them from the environment.
+        groups: The coordinators and the application, by name. The other nodes are then the replicas.
+        services: The service of each node, if they have roles. `resolve` fills them in.
     """
 
     name: Annotated[str, msgspec.Meta(max_length=NAME_MAX)] | msgspec.UnsetType = msgspec.UNSET
@@ -235,6 +240,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
     watch_files: bool = False
     thresholds: Thresholds = msgspec.field(default_factory=Thresholds)
     world: dict[str, Setting] = msgspec.field(default_factory=dict)
+    groups: dict[str, Group] | msgspec.UnsetType = msgspec.UNSET
     services: tuple[Service, ...] | msgspec.UnsetType = msgspec.UNSET
 
     def __post_init__(self) -> None:
@@ -282,25 +288,65 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
         return [password for command in self.list_fault_commands() for password in passwords.find_passwords(command)]
 
     def node_names(self) -> tuple[str, ...]:
-        """Return n1, n2, ..."""
+        """Return n1, n2, ..., without the nodes of groups."""
         return tuple(f"n{number}" for number in range(1, self.nodes + 1))
+
+    def list_groups(self) -> dict[str, Group]:
+        """Return `groups`; {} if it is unset."""
+        return {} if self.groups is msgspec.UNSET else self.groups
+
+    def find_node_groups(self) -> dict[str, Group]:
+        """Return the group of each node that is in one."""
+        return map_nodes(self.list_groups(), self.nodes)
+
+    def all_node_names(self) -> tuple[str, ...]:
+        """Return `node_names`, followed by the nodes of the groups."""
+        return (*self.node_names(), *self.find_node_groups())
+
+    def list_nodes(self, role: str) -> tuple[str, ...]:
+        """Return the coordinators, or the nodes of the application's group."""
+        return tuple(node for node, group in self.find_node_groups().items() if group.role == role)
+
+    def list_quorums(self) -> list[tuple[str, ...]]:
+        """Return the replicas, and the nodes of each group. The cluster may need a majority of each to serve."""
+        return [self.node_names(), *number_nodes(self.list_groups(), self.nodes).values()]
+
+    def has_role(self, role: str) -> bool:
+        """Whether one of the groups has this role."""
+        return any(group.role == role for group in self.list_groups().values())
+
+    def list_restarted_nodes(self) -> tuple[str, ...]:
+        """Return the nodes that may exit during faults, and are restarted after any exit."""
+        if self.is_application:
+            return self.node_names()
+        return tuple(node for node, group in self.find_node_groups().items() if group.is_restarted)
 
     def find_services(self) -> dict[str, Service]:
         """Return the service of each node, by the node's name; {} if the nodes have no roles."""
-        return dict(zip(self.node_names(), self.services or (), strict=False))
+        return dict(zip(self.all_node_names(), self.services or (), strict=False))
 
     def name_services(self, text: str) -> str:
         """Replace the nodes in a text by the names of their services, if they have any."""
         names = {node: service.name for node, service in self.find_services().items()}
-        return name_services(text, names, is_application=self.has_roles)
+        return name_services(text, names, is_application=self.is_application)
 
     @property
-    def has_roles(self) -> bool:
-        """Whether only some nodes are client-facing. The nodes are then not replicas, and have no majority."""
-        return len(self.client_facing_nodes()) < self.nodes
+    def is_application(self) -> bool:
+        """Whether the nodes are an application and its dependencies, none of which are known to be replicas."""
+        return not self.groups and len(self.client_facing_nodes()) < self.nodes
+
+    @property
+    def calls_replicas(self) -> bool:
+        """Whether clients connect to the replicas themselves, and not to an application."""
+        return not self.is_application and not self.has_role(APPLICATION)
+
+    @property
+    def can_elect(self) -> bool:
+        """Whether a quorum remains without the leader: of the replicas, or of their coordinators."""
+        return self.nodes >= (2 if self.has_role(COORDINATOR) else 3)
 
     def client_facing_nodes(self) -> tuple[str, ...]:
-        """Return the nodes to which clients send operations. They come first among the nodes."""
+        """Return the nodes to which clients send operations."""
         return tuple(node for node, service in self.find_services().items() if service.is_called) or self.node_names()
 
     def find_home_node(self, process: int) -> str:
@@ -309,36 +355,33 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
         worker = process % self.concurrency
         return nodes[worker % len(nodes)]
 
-    def fault_targets(self) -> tuple[str, ...]:
-        """Return the nodes that faults apply to, unless a target names others."""
-        return tuple(node for node, service in self.find_services().items() if service.is_hit) or self.node_names()
+    def fault_targets(self, role: str = "") -> tuple[str, ...]:
+        """Return the nodes that faults apply to, unless a target names others.
+
+        Args:
+            role: That of a group. Without one, these are replicas, unless faults may target none of them.
+        """
+        allowed = tuple(node for node, service in self.find_services().items() if service.is_hit)
+        if role:
+            return tuple(node for node in self.list_nodes(role) if node in allowed)
+        return tuple(node for node in self.node_names() if node in allowed) or allowed or self.node_names()
 
     def find_passwords(self) -> dict[str, list[str]]:
         """Return the passwords in the options, by the option's name. Options without any are left out."""
-        passwords_by_option = {}
-        for name, value in self.options.items():
-            if not isinstance(value, str) or not value:
-                continue
-            option_passwords = [value] if _is_password_option(name) else passwords.find_passwords(value)
-            option_passwords += _find_unquoted_passwords(name, value)
-            if option_passwords:
-                passwords_by_option[name] = option_passwords
-        return passwords_by_option
+        found = _find_option_passwords(self.options)
+        for group_name, group in self.list_groups().items():
+            for name, values in _find_option_passwords(group.list_options()).items():
+                found[f"groups.{group_name}.{name}"] = values
+        return found
 
     def masked(self) -> Plan:
         """Return the plan with its passwords masked. Only this form may be written or shown."""
-        masked_options: dict[str, Setting] = {}
-        for name in self.find_passwords():
-            if _is_password_option(name):
-                masked_options[name] = passwords.MASK
-            else:
-                text = str(self.options[name])
-                for password in _find_unquoted_passwords(name, text):
-                    text = text.replace(password, passwords.MASK)
-                masked_options[name] = passwords.mask(text)
         plan = self
-        if masked_options:
+        if masked_options := _mask_options(self.options):
             plan = msgspec.structs.replace(plan, options=self.options | masked_options)
+        for name, group in self.list_groups().items():
+            masked_group = msgspec.structs.replace(group, **_mask_options(group.list_options()))
+            plan = msgspec.structs.replace(plan, groups=plan.list_groups() | {name: masked_group})
         if self.find_fault_passwords():
             custom_faults = {name: own.masked() for name, own in self.list_custom_faults().items()}
             built_in = {name: table.masked() for name in COMMAND_TABLES if (table := getattr(self, name))}
@@ -354,6 +397,32 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
         """Return twelve hex digits that identify this plan."""
         unnamed = msgspec.structs.replace(self, name=msgspec.UNSET)
         return hashlib.sha256(unnamed.to_json()).hexdigest()[:12]
+
+
+def _find_option_passwords(options: Mapping[str, Setting]) -> dict[str, list[str]]:
+    passwords_by_option = {}
+    for name, value in options.items():
+        if not isinstance(value, str) or not value:
+            continue
+        option_passwords = [value] if _is_password_option(name) else passwords.find_passwords(value)
+        option_passwords += _find_unquoted_passwords(name, value)
+        if option_passwords:
+            passwords_by_option[name] = option_passwords
+    return passwords_by_option
+
+
+def _mask_options(options: Mapping[str, Setting]) -> dict[str, Setting]:
+    """Return the options that contain passwords, with these masked."""
+    masked: dict[str, Setting] = {}
+    for name in _find_option_passwords(options):
+        if _is_password_option(name):
+            masked[name] = passwords.MASK
+        else:
+            text = str(options[name])
+            for password in _find_unquoted_passwords(name, text):
+                text = text.replace(password, passwords.MASK)
+            masked[name] = passwords.mask(text)
+    return masked
 
 
 def _is_password_option(option: str) -> bool:
@@ -491,6 +560,10 @@ def _describe_error(error: str) -> str:
         if problem == "missing required":
             return f"{subject} needs the command {field!r}."
         return f"{subject} has no field {field!r}.{suggest_name(field, tables[table].__struct_fields__)}"
+    if error.startswith("Object missing required field `role`"):
+        return f'each group needs role = "{COORDINATOR}" or role = "{APPLICATION}".'
+    if group_field := re.fullmatch(r"Object contains unknown field `(.+?)` - at `\$\.groups.*`", error):
+        return f"a group has no field {group_field[1]!r}. Its fields are: {', '.join(Group.__struct_fields__)}."
     unknown_field = re.fullmatch(r"Object contains unknown field `(.+?)`(?: - at `\$\.(thresholds)`)?", error)
     if unknown_field is not None:
         field, is_in_thresholds = unknown_field.groups()

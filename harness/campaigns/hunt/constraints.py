@@ -67,7 +67,7 @@ def has_bursts(subject: Subject, choice: Choice) -> bool:
     """Whether a run has bursts between its scenarios. Those are for replicas, and would crowd out a special purpose."""
     if not subject.uses_scenarios or subject.plan.scenarios or BURST_FAULTS.keys().isdisjoint(subject.plan.nemesis):
         return False
-    has_replicas = choice.nodes > 1 and not subject.plan.has_roles
+    has_replicas = choice.nodes > 1 and not subject.plan.is_application
     has_purpose = choice.contention or choice.crash_phase not in ("", *PHASES)
     return has_replicas and not has_purpose and not _rebuilds_nodes(subject, choice)
 

@@ -175,7 +175,7 @@ class Subject:
     def _list_sizes(self) -> list[int]:
         environment = self._environment
         has_given_machines = isinstance(environment, HasFixedNodeCount) and environment.count(self.plan.options) > 0
-        if has_given_machines or not SIZING_FIELDS.isdisjoint(self.fixed_fields):
+        if has_given_machines or self.plan.groups or not SIZING_FIELDS.isdisjoint(self.fixed_fields):
             return []
         setups = [self.plainest._replace(nodes=nodes) for nodes in OTHER_SIZES]
         others = [each.nodes for each in setups if self.is_useful(each) and (each.nodes > 1 or self.keeps_data(each))]
@@ -259,7 +259,7 @@ class Subject:
 
 def _list_scenarios(test: Test) -> Sequence[str]:
     plan = test.plan
-    feasible = list_feasible(plan.nemesis, nodes=plan.nodes, keeps_data=keeps_data(test), has_roles=plan.has_roles)
+    feasible = list_feasible(plan.nemesis, plan, keeps_data=keeps_data(test))
     return plan.scenarios or [name for name in feasible if name not in SCENARIOS or SCENARIOS[name].weight]
 
 

@@ -30,15 +30,16 @@ from splitbrain.harness.faults.schedule.scenarios import (
     FAULTS_MAX,
     JUMP_MS,
     PAUSE_S,
-    QUORUM_NODES,
     SCENARIOS,
     STALE_READS_S,
     FaultMaker,
 )
-from splitbrain.harness.faults.targets import SPARED, VOTER
+from splitbrain.harness.faults.shapes import FROM_COORDINATORS, FROM_REPLICAS
+from splitbrain.harness.faults.targets import GROUP_TARGETS, SPARED, VOTER
 from splitbrain.history.profile import Profile
 from splitbrain.interfaces.options import unprefix_options
 from splitbrain.plan import Plan
+from splitbrain.plan.groups import COORDINATOR
 from splitbrain.plan.script import BRIEF_LAG_WRITES, SAME_NODE, SERVING, PlannedFault
 from splitbrain.randomness.streams import Random
 
@@ -51,6 +52,7 @@ QUORUM_TARGETS: Final = {"leader": 4.0, VOTER: 3.5, "all": 1.0, "followers": 0.5
 """The weight of each target, in a cluster without and with a majority."""
 NODE_TARGETS: Final = ("leader", "one", VOTER, SAME_NODE)
 SHAPES: Final = {"auto": 4.0, "mute": 2.0, "deaf": 1.0, "bridge": 0.5}
+COORDINATOR_SHAPES: Final = {FROM_COORDINATORS: 3.0, FROM_REPLICAS: 2.0}
 ELECTIONS: Final = {(0.02, 0.4): 3.0, (0.4, 1.5): 2.0, (1.5, 6.0): 0.3}
 """The weight of each range of fixed durations, in election times."""
 FEW_WRITES: Final = (3, BRIEF_LAG_WRITES)
@@ -103,7 +105,8 @@ class Trials:
         self._plan = plan
         self._recovery_s = profile.recovery_s
         self._random = random
-        self._has_quorum = plan.nodes >= QUORUM_NODES and not plan.has_roles
+        self._has_quorum = plan.can_elect and not plan.is_application
+        self._shapes = SHAPES | (COORDINATOR_SHAPES if plan.has_role(COORDINATOR) else {})
         self._maker = FaultMaker(max(ELECTION_S_MIN, profile.election_s), random, plan.nodes)
         self._crash_maker = FaultMaker(SINGLE_NODE_UNIT_S, random) if plan.nodes == 1 else self._maker
         traced = choice.add("crash_phase", choice.crash_phase or SERVING) if plan.watch_files else choice
@@ -132,7 +135,10 @@ class Trials:
         if self._choice.background:
             faults.append(self._sample_background(self._choice.background))
         if self._plan.nodes == 1:  # it has no successor, and between its crashes it is seldom known to be the leader
-            return [replace(fault, target="all", until="") for fault in faults]
+            return [
+                replace(fault, target=fault.target if fault.target in GROUP_TARGETS else "all", until="")
+                for fault in faults
+            ]
         return faults
 
     def _generate_trials(self) -> Iterator[tuple[str, list[PlannedFault]]]:
@@ -171,7 +177,7 @@ class Trials:
         kind = self._subject.find_fault(faults[0].kind)
         if name not in SCENARIOS and _takes_any_target(name, kind):
             faults = [self._sample_fault(name)]
-        elif name not in SCENARIOS and kind.effect == "disturbs clients" and self._plan.has_roles:
+        elif name not in SCENARIOS and kind.effect == "disturbs clients" and self._plan.is_application:
             faults = [replace(faults[0], target="random")]  # the application's clients, or its dependencies
         if self._subject.plan.scenarios:
             return faults
@@ -195,9 +201,9 @@ class Trials:
         kind = self._subject.find_fault(name)
         target = self._draw(self._weigh_targets(kind))
         is_on_one_replica = self._has_quorum and target in NODE_TARGETS
-        shape = self._draw(SHAPES) if kind.is_partition and is_on_one_replica else "auto"
+        shape = self._draw(self._shapes) if kind.is_partition and is_on_one_replica else "auto"
         is_outage = kind.facts.silences or kind.effect == "partitions"
-        may_wait = is_alone and is_on_one_replica and is_outage and shape in ("auto", "mute")
+        may_wait = is_alone and is_on_one_replica and is_outage and shape in ("auto", "mute", FROM_COORDINATORS)
         if may_wait and (writes := self._draw(self._weigh_writes(target, may_be_long=is_first))):
             # Some wait for a successor instead, since a leader that needs no followers keeps acknowledging writes.
             if target == "leader" and self._random.random() < 0.3:
@@ -219,6 +225,10 @@ class Trials:
 
     def _weigh_targets(self, kind: FaultKind) -> dict[str, float]:
         weights = QUORUM_TARGETS if self._has_quorum else TARGETS
+        if kind.suits_any_server:
+            weights = weights | {
+                name: 1.0 for name, (_, role) in GROUP_TARGETS.items() if self._plan.fault_targets(role)
+            }
         if kind.damage == "none":
             return weights | {"all": weights["leader"]} if kind.loses_unsynced else weights
         may_damage_all = self._choice.crash and not self._subject.test.environment.attaches
@@ -249,7 +259,7 @@ class Trials:
     def _sample_stale_overlap(self, fault: PlannedFault) -> list[PlannedFault]:
         """Sample an optional second fault on the same node, which outlasts the first."""
         name = STALE_OVERLAPS.get((fault.kind, fault.partition), "")
-        is_on_replica = self._plan.nodes > 1 and not self._plan.has_roles and fault.target in NODE_TARGETS
+        is_on_replica = self._plan.nodes > 1 and not self._plan.is_application and fault.target in NODE_TARGETS
         may_be_stale = is_on_replica and (fault.target == "leader" or not fault.until)
         if name not in self._allowed or not may_be_stale or self._draw({"alone": 1.0, "overlapping": 1.0}) == "alone":
             return []

@@ -45,17 +45,17 @@ from splitbrain.harness.environments.linux.node_image import CHAIN, PROBE_PORT, 
 from splitbrain.harness.environments.linux.rules import LinkFaults
 from splitbrain.harness.faults.connections import Exchange
 from splitbrain.history.servers import KILLED, Limit, Overrun, ServerExit
-from splitbrain.interfaces.lifecycle import Lifecycle
 from splitbrain.interfaces.product_protocol import Members, members_at
 from splitbrain.interfaces.protocols import Cluster, Link, LinkShape, Net, Processes, ProcessState
 from splitbrain.interfaces.system import Deployment
+from splitbrain.plan.groups import REPLICAS, Group, map_nodes, number_nodes
 
 WAIT_UNTIL_READY: Final = f"until [ -e {RECEIVED_PROBES_DIRECTORY}/../listening ]; do sleep 0.05; done"
 HELPER_START_S: Final = 30
 HELPER_EXIT_S: Final = 10
 DISCONNECTED_S: Final = 1.0
 EVERY_EXIT: Final = range(256)
-"""Where services have roles, each is restarted after any exit. `health/crashes.py` decides later if it was a bug."""
+"""`Plan.list_restarted_nodes` are restarted after any exit. `health/crashes.py` decides later if it was a bug."""
 LOG_LINES: Final = 20_000
 UNUSED_ADDRESS: Final = "127.255.255.{}"
 """Stands in for the address of a stopped container, once another container has taken that."""
@@ -481,6 +481,18 @@ class UserProcesses:
             self._watch.expect(node)
 
 
+def _build_members(
+    containers: Mapping[str, UserContainer], groups: Mapping[str, Sequence[str]], ports: Mapping[str, int]
+) -> Members:
+    """Return the replicas, with the nodes of the other groups. `HelperNet.refresh` fills in their hosts."""
+    members = {}
+    for name, nodes in groups.items():
+        members[name] = members_at({node: ("", containers[node].port) for node in nodes}, ports)
+    for group in members.values():
+        group.groups = {name: each.nodes for name, each in members.items()}
+    return members[REPLICAS]
+
+
 class ComposeCluster(Cluster):
     """Containers that the user has started."""
 
@@ -488,23 +500,27 @@ class ComposeCluster(Cluster):
         self,
         client: DockerClient,
         containers: Mapping[str, UserContainer],
-        ports: Mapping[str, int],
+        system: Deployment,
         undo_log: UndoLog,
-        lifecycle: Lifecycle,
         backend_nodes: Set[str],
+        groups: Mapping[str, Group],
     ) -> None:
-        self.nodes = tuple(containers)
+        ports, lifecycle = system.ports, system.lifecycle
+        self.nodes = tuple(containers)[: len(containers) - sum(group.nodes for group in groups.values())]
+        node_groups = map_nodes(groups, len(self.nodes))
+        self.group_roles = {node: group.role for node, group in node_groups.items()}
         self.backend_nodes = backend_nodes
         self.undo_log = undo_log
         self.key_prefix = f"{undo_log.run_id}-"
-        addresses = {node: ("", containers[node].port) for node in containers}  # `HelperNet.refresh` fills in the hosts
-        self.members: Members = members_at(addresses, ports)
+        names = {REPLICAS: self.nodes, **number_nodes(groups, len(self.nodes))}
+        self.members: Members = _build_members(containers, names, ports)
         self.aliases = {node: container.find_aliases() for node, container in containers.items()}
         self.faulty_port = ports.get("peer", containers[self.nodes[0]].port)
         self.threads = Threads()
         self.helpers = HelperNet(containers, self.threads, self.members, backend_nodes)
         nodes_by_id = {container.container: node for node, container in containers.items()}
-        normal_exits = EVERY_EXIT if backend_nodes else lifecycle.normal_exits
+        normal_exits = dict.fromkeys(self.nodes, EVERY_EXIT if backend_nodes else lifecycle.normal_exits)
+        normal_exits |= {node: EVERY_EXIT if group.is_restarted else range(0) for node, group in node_groups.items()}
         self.watch = ExitWatch(client, nodes_by_id, normal_exits, self._handle_crash, self._rejoin)
         self._restarts: list[asyncio.Task[Any]] = []
         processes = UserProcesses(containers, self.threads, self.helpers, self.watch, lifecycle.stop)
@@ -520,10 +536,11 @@ class ComposeCluster(Cluster):
         containers = self._containers
         if await self.threads.run(containers[self.nodes[0]].has_route):
             return
-        for node, host in choose_hosts(self.nodes).items():
+        for node, host in choose_hosts(self.all_nodes).items():
             member = self.members[node]
             numbers = {port: reserve_port(reservations, host, port) for port in set(member.ports.values()) if port}
-            needed = system.list_needed_ports(is_called=node in self.client_facing_nodes)
+            is_replica = node in self.nodes and not self.backend_nodes
+            needed = system.list_needed_ports(is_called=is_replica or node in self.client_facing_nodes)
             forwarded = {port: numbers[port] for name, port in member.ports.items() if port and name in needed}
             member.host = host
             member.ports = {name: numbers.get(port, 0) for name, port in member.ports.items()}
@@ -574,7 +591,7 @@ class ComposeCluster(Cluster):
     async def collect_logs(self, directory: Path) -> None:
         """Write what each container logged during the run to `directory/<node>/server.log`."""
         await asyncio.gather(
-            *(self.threads.run(self._collect, self._containers[node], directory) for node in self.nodes)
+            *(self.threads.run(self._collect, self._containers[node], directory) for node in self.all_nodes)
         )
 
     def _collect(self, container: UserContainer, directory: Path) -> None:

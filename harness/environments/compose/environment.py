@@ -27,6 +27,8 @@ from docker import DockerClient
 from splitbrain.base import redaction
 from splitbrain.base.errors import InfrastructureError, PlanError, UsageError
 from splitbrain.base.undo_log import FAULT_KINDS, UndoLog, list_leftovers
+from splitbrain.harness.environments.clock_methods import X86_64
+from splitbrain.harness.environments.compose.clocks import ComposeClocks
 from splitbrain.harness.environments.compose.containers import ComposeCluster, HelperNet, UserContainer, UserProcesses
 from splitbrain.harness.environments.compose.services import (
     LABEL,
@@ -36,6 +38,7 @@ from splitbrain.harness.environments.compose.services import (
     get_service_name,
 )
 from splitbrain.harness.environments.compose.undo import PAUSED, STOPPED, healing_if_killed
+from splitbrain.harness.environments.docker.availability import find_architecture
 from splitbrain.harness.environments.docker.containers import RUN_LABEL
 from splitbrain.harness.environments.docker.engine import connect
 from splitbrain.harness.environments.docker.images import build_node_image
@@ -44,6 +47,7 @@ from splitbrain.harness.environments.linux.node_image import CHAIN
 from splitbrain.interfaces.environment_kind import Environment
 from splitbrain.interfaces.protocols import CLIENTS, Cluster, Option, list_capabilities
 from splitbrain.interfaces.system import Deployment
+from splitbrain.plan.groups import Group, map_nodes
 from splitbrain.plan.plan import COMPOSE_FILES, Service, find_compose_file
 
 OPTIONS: Final = (
@@ -70,7 +74,7 @@ class ComposeEnvironment(Environment):
     """Also implements `Tunable`, `HasFixedNodeCount` and `HasServices` of `splitbrain.interfaces.protocols`."""
 
     name = "compose"
-    faults = frozenset({"net", "processes", CLIENTS}) | list_capabilities(HelperNet, UserProcesses)
+    faults = frozenset({"net", "processes", "clocks", CLIENTS}) | list_capabilities(HelperNet, UserProcesses)
     options = OPTIONS
 
     def __init__(self, base_image: str | None) -> None:
@@ -83,15 +87,15 @@ class ComposeEnvironment(Environment):
     def explain_unusable(self, options: Mapping[str, Any]) -> str | None:
         """Reject services that are not running, that belong to several projects, or that another run is testing."""
         with connect() as client:
-            entries = find_containers(client, options)
-            paused = find_containers(client, options, status="paused")
-            if other_run := _describe_other_run(client, options):
+            entries = find_containers(client, options, self.groups)
+            paused = find_containers(client, options, self.groups, status="paused")
+            if other_run := _describe_other_run(client, options, self.groups):
                 return other_run
         if paused:
             command = shlex.join(["docker", "unpause", *(entry["Names"][0].lstrip("/") for entry in paused)])
             return f"some containers are paused; resume them with `{command}`"
         running = {get_service_name(entry) for entry in entries}
-        selection = ServiceSelection.parse(options)
+        selection = ServiceSelection.parse(options, self.groups)
         missing = [name for name in selection.named if name not in running]
         if missing or not running:
             to_start = missing if running else []  # a service needs those that the options do not name
@@ -106,7 +110,7 @@ class ComposeEnvironment(Environment):
 
     def count(self, options: Mapping[str, Any]) -> int:
         with connect() as client:
-            return len(find_containers(client, options))
+            return len(find_containers(client, options, self.groups))
 
     def list_targets(self, options: Mapping[str, Any]) -> Sequence[str]:
         with connect() as client:
@@ -125,21 +129,29 @@ class ComposeEnvironment(Environment):
 
     def list_services(self, options: Mapping[str, Any]) -> tuple[Service, ...]:
         """Raises `PlanError` if the options name a service that the project does not have."""
-        selection = ServiceSelection.parse(options)
+        selection = ServiceSelection.parse(options, self.groups)
         with connect() as client:
             _check_names(selection, _list_project(client, options), _find_file(options))
-            if not selection.called and not selection.hit:
+            if not selection.called and not selection.hit and not selection.groups:
                 return ()
-            return tuple(selection.describe(entry) for entry in find_containers(client, options))
+            services = tuple(map(selection.describe, find_containers(client, options, self.groups)))
+        if missing := self.groups.keys() - {service.group for service in services}:
+            raise InfrastructureError(f"groups.{min(missing)}: {self.explain_unusable(options)}.")
+        selection.check_replicas(services)
+        return services
 
     def find_unavailable(self, options: Mapping[str, Any]) -> Mapping[str, str]:
-        selection = ServiceSelection.parse(options)
+        selection = ServiceSelection.parse(options, self.groups)
         unavailable = {}
-        if selection.called or len(set(selection.ports.values())) > 1:
+        if selection.called or selection.groups or len(set(selection.ports.values())) > 1:
             unavailable["ports"] = "the services have no port in common; use a partition"
-        services = self.list_services(options) if selection.called else ()
+        services = self.list_services(options) if selection.called and not selection.groups else ()
         if not any(service.is_targeted_dependency for service in services):
             unavailable["connections"] = "name an application with --call, and its dependencies with --hit"
+        if "clocks" not in self.needs:
+            unavailable["clocks"] = "clock skew patches your running processes; request it with --nemesis clock-skew"
+        elif (architecture := find_architecture()) != X86_64:
+            unavailable["clocks"] = f"running processes are patched only on x86-64, not {architecture}; use --on docker"
         return unavailable
 
     @asynccontextmanager
@@ -160,29 +172,36 @@ class ComposeEnvironment(Environment):
             # A run is known by its helpers. Until they have started, the lock keeps other runs from looking for them.
             lock = reservations.enter_context(_find_file(options).open("rb"))
             await _wait_for_lock(lock)
-            entries = _claim_containers(client, nodes, options)
+            entries = _claim_containers(client, [*nodes, *map_nodes(self.groups, len(nodes))], options, self.groups)
             names = {node: entry["Names"][0].lstrip("/") for node, entry in entries.items()}
             self.report_progress(", ".join(f"{node} is {name}" for node, name in names.items()), "")
-            selection = ServiceSelection.parse(options)
+            selection = ServiceSelection.parse(options, self.groups)
             network = choose_network(list(entries.values()), selection)
             usual_port = 0 if options.get("server_port") == 0 else system.port  # 0: no port was specified
             containers = {}
             for node, entry in entries.items():
                 port = selection.find_port(entry, usual_port)
                 containers[node] = UserContainer(client, undo_log, image, node, entry["Id"], port, network)
-            backend_nodes = {node for node, entry in entries.items() if not selection.describe(entry).is_called}
-            cluster = ComposeCluster(client, containers, system.ports, undo_log, system.lifecycle, backend_nodes)
-            cluster.unlinked = {node for node in nodes if network not in entries[node]["NetworkSettings"]["Networks"]}
+            uncalled = {node for node, entry in entries.items() if not selection.describe(entry).is_called}
+            cluster = ComposeCluster(
+                client, containers, system, undo_log, set() if self.groups else uncalled, self.groups
+            )
+            cluster.unlinked = {node for node in entries if network not in entries[node]["NetworkSettings"]["Networks"]}
+            clocks = ComposeClocks(client, containers, cluster.threads, undo_log, image)
+            cluster.clocks = clocks if "clocks" in self.needs else None
             try:
                 await cluster.helpers.refresh()
                 lock.close()
                 await cluster.make_reachable(reservations, system)
+                if cluster.clocks is not None:
+                    await clocks.start_helpers()
                 yield cluster
             finally:
                 await cluster.helpers.end_proxies()
                 await cluster.stop_watching()
                 await cluster.threads.wait_for_calls()
                 await asyncio.gather(*(asyncio.to_thread(container.detach) for container in containers.values()))
+                await clocks.close()
                 cluster.threads.close()
                 await asyncio.to_thread(undo_log.undo, FAULT_KINDS)
             for container in containers.values():
@@ -203,10 +222,12 @@ async def _wait_for_lock(file: BinaryIO) -> None:
             return
 
 
-def _claim_containers(client: DockerClient, nodes: Sequence[str], options: Mapping[str, Any]) -> dict[str, Entry]:
+def _claim_containers(
+    client: DockerClient, nodes: Sequence[str], options: Mapping[str, Any], groups: Mapping[str, Group]
+) -> dict[str, Entry]:
     """Return the container of each node. Raises `InfrastructureError` if they have changed since the plan was made."""
-    entries = find_containers(client, options)
-    reason = _describe_other_run(client, options)
+    entries = find_containers(client, options, groups)
+    reason = _describe_other_run(client, options, groups)
     if not reason and len(entries) != len(nodes):
         reason = f"{len(nodes)} containers ran a moment ago, and now {len(entries)} do; see `docker compose ps --all`"
     if reason:
@@ -214,9 +235,9 @@ def _claim_containers(client: DockerClient, nodes: Sequence[str], options: Mappi
     return dict(zip(nodes, entries, strict=True))
 
 
-def _describe_other_run(client: DockerClient, options: Mapping[str, Any]) -> str:
+def _describe_other_run(client: DockerClient, options: Mapping[str, Any], groups: Mapping[str, Group]) -> str:
     """Report which run has helpers beside the chosen containers, even if it has stopped these; "" if none has."""
-    entries = ServiceSelection.parse(options).select(_list_project(client, options))
+    entries = ServiceSelection.parse(options, groups).select(_list_project(client, options))
     networks = {f"container:{entry['Id']}" for entry in entries}
     for helper in client.api.containers(filters={"label": RUN_LABEL}):
         is_remover = helper["Command"].endswith(CHAIN)  # see `undo.HELPER_COMMAND`
@@ -239,7 +260,9 @@ def _check_names(selection: ServiceSelection, project: Sequence[Entry], file: Pa
             raise PlanError(f"{file} has no service {name!r}. Its services are: {', '.join(sorted(known))}.")
 
 
-def find_containers(client: DockerClient, options: Mapping[str, Any], status: str = "running") -> list[Entry]:
+def find_containers(
+    client: DockerClient, options: Mapping[str, Any], groups: Mapping[str, Group], status: str = "running"
+) -> list[Entry]:
     """The containers of the chosen services that have this status, in the order of the nodes.
 
     One that a killed run has left paused or stopped counts as running, because the next run restores it first.
@@ -250,7 +273,7 @@ def find_containers(client: DockerClient, options: Mapping[str, Any], status: st
     leftovers = [change.entry for change in list_leftovers() if change.entry.kind in (PAUSED, STOPPED)]
     restored = {leftover.details["container"]: "running" for leftover in leftovers}
     entries = [entry for entry in _list_project(client, options) if restored.get(entry["Id"], entry["State"]) == status]
-    return ServiceSelection.parse(options).select(entries)
+    return ServiceSelection.parse(options, groups).select(entries)
 
 
 def _list_project(client: DockerClient, options: Mapping[str, Any]) -> list[Entry]:

@@ -30,7 +30,7 @@ class ExitWatch:
 
     Args:
         nodes: The name of each node, by the id of its container.
-        normal_exits: The exit statuses that the system declares as normal.
+        normal_exits: By node, the exit statuses that are normal.
         on_crash: Called on the event loop when a container exits, unless the harness or the user has stopped it.
         on_return: Called there, too, when a container that exited on its own runs again.
 
@@ -42,7 +42,7 @@ class ExitWatch:
         self,
         client: DockerClient,
         nodes: Mapping[str, str],
-        normal_exits: Collection[int],
+        normal_exits: Mapping[str, Collection[int]],
         on_crash: Callable[[ServerExit], None],
         on_return: Callable[[], None],
     ) -> None:
@@ -119,7 +119,7 @@ class ExitWatch:
             code=code,
             last_lines=quote_log(log),
             reason=find_exit_reason(log, code),
-            is_normal=code in self._normal_exits,
+            is_normal=code in self._normal_exits[node],
             out_of_memory=code == KILLED and node in self._out_of_memory,
             was_stopping=was_stopping,
             started_s=self._started_s[node],

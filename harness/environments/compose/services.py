@@ -4,7 +4,7 @@
     --call app:8080             clients call only these; their nodes come first
     --hit db,standby            faults target only these
 
-Each of the three accepts a port after a colon.
+Each of the three accepts a port after a colon, as does the `service` of a group. The nodes of groups come last.
 """
 
 from __future__ import annotations
@@ -14,8 +14,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
-from splitbrain.base.errors import UsageError
+from splitbrain.base.errors import PlanError, UsageError
 from splitbrain.base.words import join_words
+from splitbrain.plan.groups import APPLICATION, Group
 from splitbrain.plan.plan import Service
 
 LABEL: Final = "com.docker.compose"
@@ -30,42 +31,61 @@ class ServiceSelection:
     Attributes:
         members, called, hit: Those of `--service`, `--call` and `--hit`. An empty list means all.
         ports: By service, the port that the user specified.
+        groups: By service, the name of its group, if it is in one.
+        application: The name of the group that clients call; "" if there is none.
     """
 
     members: Sequence[str]
     called: Sequence[str]
     hit: Sequence[str]
     ports: Mapping[str, int]
+    groups: Mapping[str, str]
+    application: str
 
     @classmethod
-    def parse(cls, options: Mapping[str, Any]) -> ServiceSelection:
-        """Read the options. Raises `UsageError` for a malformed port."""
-        names: dict[str, list[str]] = {}
-        ports = {}
-        for option in ("service", "call", "hit"):
-            names[option] = []
-            for part in options.get(option, "").replace(",", " ").split():
+    def parse(cls, options: Mapping[str, Any], groups: Mapping[str, Group] | None = None) -> ServiceSelection:
+        """Read the options and the plan's groups. Raises `UsageError` if they are malformed or contradictory."""
+        ports: dict[str, int] = {}
+
+        def parse_list(where: str, text: str) -> list[str]:
+            names = []
+            for part in text.replace(",", " ").split():
                 name, has_port, port = part.partition(":")
                 if has_port and not (port.isdecimal() and 0 < int(port) <= 65535):
-                    raise UsageError(f"--{option}: {part!r} is not SERVICE or SERVICE:PORT, such as app:8080.")
-                names[option].append(name)
+                    raise UsageError(f"{where}: {part!r} is not SERVICE or SERVICE:PORT, such as app:8080.")
+                names.append(name)
                 if has_port:
                     ports[name] = int(port)
-        return cls(members=names["service"], called=names["call"], hit=names["hit"], ports=ports)
+            return names
+
+        members, called, hit = (parse_list(f"--{name}", options.get(name, "")) for name in ("service", "call", "hit"))
+        group_names: dict[str, str] = {}
+        application = ""
+        for name, group in sorted((groups or {}).items()):
+            if group.role == APPLICATION:
+                application = name
+            for service in parse_list(f"groups.{name}", group.service or name):
+                if group_names.setdefault(service, name) != name:
+                    raise PlanError(f"The service {service} is in two groups: {group_names[service]} and {name}.")
+        for service in called:
+            if group_names.get(service, "") != application:
+                raise PlanError(f"--call names {service}, but clients call {application or 'the replicas'}: remove it.")
+        return cls(members, called, hit, ports, group_names, application)
 
     @property
     def named(self) -> list[str]:
-        """Every service that an option lists, in the order of their nodes."""
-        return list(dict.fromkeys([*self.called, *self.members, *self.hit]))
+        """Every service that an option or a group lists."""
+        return list(dict.fromkeys([*self.called, *self.members, *self.hit, *self.groups]))
 
     def select(self, entries: Sequence[Entry]) -> list[Entry]:
         """Return the containers that are nodes, in the order of the nodes."""
         named = self.named
 
-        def sort_key(entry: Entry) -> tuple[int, str, int]:
+        def sort_key(entry: Entry) -> tuple[str, int, str, int]:
             name = get_service_name(entry)
             position = named.index(name) if name in named else len(named)
-            return position, name, int(entry["Labels"].get(f"{LABEL}.container-number", 1))
+            number = int(entry["Labels"].get(f"{LABEL}.container-number", 1))
+            return self.groups.get(name, ""), position, name, number
 
         return sorted(
             (entry for entry in entries if not self.members or get_service_name(entry) in named), key=sort_key
@@ -74,9 +94,21 @@ class ServiceSelection:
     def describe(self, entry: Entry) -> Service:
         """Return the service of a container, with its role."""
         name = get_service_name(entry)
-        return Service(
-            name=name, is_called=not self.called or name in self.called, is_hit=not self.hit or name in self.hit
-        )
+        group = self.groups.get(name, "")
+        is_called = group == self.application and (bool(group) or not self.called or name in self.called)
+        return Service(name=name, is_called=is_called, is_hit=not self.hit or name in self.hit, group=group)
+
+    def check_replicas(self, services: Sequence[Service]) -> None:
+        """Raise `PlanError` if there are groups, and the other services cannot be the replicas."""
+        replicas = [service for service in services if not service.group]
+        if self.groups and services and not replicas:
+            raise PlanError("Every service is in a group. Leave the replicas out of [groups].")
+        for service in replicas if self.groups and not self.application else ():
+            if not service.is_called:
+                raise PlanError(
+                    f"The service {service.name} has no role. Add it to a group, or leave it out:"
+                    " list the replicas in --service instead of --call."
+                )
 
     def find_port(self, entry: Entry, usual: int) -> int:
         """Return where a container listens: the port specified for it, else `usual`, else one that it exposes.
@@ -97,16 +129,24 @@ class ServiceSelection:
             raise UsageError(
                 f"The service {service.name} exposes no port: specify one with --call {service.name}:PORT."
             )
+        if self.application and not service.group and not candidates:
+            raise UsageError(f"The replica {service.name} exposes no port: list each as --service {service.name}:PORT.")
         return min(candidates, default=0)
 
     def why_roles_are_needed(self, entries: Sequence[Entry]) -> str:
         """Describe which services differ, if no option lists any and they have no port in common; else ""."""
         ports = {get_service_name(entry): list_ports(entry) for entry in entries}
+        ports = {name: numbers for name, numbers in ports.items() if name not in self.groups}
         exposed = [numbers for numbers in ports.values() if numbers]
-        if self.members or self.called or not exposed or set.intersection(*exposed):
+        if self.members or (self.called and not self.application) or not exposed or set.intersection(*exposed):
             return ""
         listed = [f"{name} (port {min(numbers)})" if numbers else name for name, numbers in ports.items()]
-        return f"{join_words(listed)} are different servers; specify the service that clients call with --call SERVICE"
+        if self.groups:
+            return f"{join_words(listed)} are different servers; list the replicas with --service"
+        return (
+            f"{join_words(listed)} are different servers; specify the service that clients call with --call SERVICE,"
+            " or declare coordinators in the plan's [groups]"
+        )
 
 
 def get_service_name(entry: Entry) -> str:

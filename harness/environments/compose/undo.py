@@ -10,7 +10,7 @@ from __future__ import annotations
 import shlex
 import sys
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import Any, Final
 
@@ -20,6 +20,7 @@ from docker import DockerClient
 from splitbrain.base import clock, commands, output
 from splitbrain.base.errors import InfrastructureError
 from splitbrain.base.undo_log import FAULT_KINDS, UndoEntry, undo_leftovers
+from splitbrain.harness.environments.compose.clock_helper import ClockHelper
 from splitbrain.harness.environments.docker.containers import OWNER_LABEL, RUN_LABEL, run_labels
 from splitbrain.harness.environments.docker.engine import connect, find_engine
 from splitbrain.harness.environments.docker.owner import is_alive
@@ -51,6 +52,13 @@ def build_rules_entry(container: Inspection, run_id: str, image: str) -> UndoEnt
     name = container["Name"].lstrip("/")
     details = {**_identify(container), "run": run_id, "image": image}
     return UndoEntry("firewall rules", f"in {name}", shlex.join(["docker", "restart", name]), details)
+
+
+def build_clock_entry(container: Inspection, run_id: str, image: str) -> UndoEntry:
+    """Return the entry for skewing the clock of a container's processes."""
+    name = container["Name"].lstrip("/")
+    details = {**_identify(container), "run": run_id, "image": image, "started_at": container["State"]["StartedAt"]}
+    return UndoEntry("clock skew", f"in {name}", shlex.join(["docker", "restart", name]), details)
 
 
 def _build_state_entry(kind: str, container: Inspection, verb: str, duration_s: float) -> UndoEntry:
@@ -131,6 +139,18 @@ def remove_rules(entry: UndoEntry) -> bool:
             client.api.remove_container(remover, force=True)
     if status != 0:
         raise InfrastructureError(f"iptables could not remove the chain {CHAIN} (exit status {status}).")
+    return True
+
+
+def reset_clock(entry: UndoEntry) -> bool:
+    """Undo `build_clock_entry`. A helper does that itself when the harness ends, unless it is killed as well."""
+    details = entry.details
+    with _connect(details) as client:
+        state = _inspect_state(client, entry)
+        if state is None or not state["Running"] or state["StartedAt"] != details["started_at"]:
+            return False
+        with closing(ClockHelper(client, details["container"], details["image"], details["run"])) as helper:
+            helper.set_offset_ns(0)
     return True
 
 

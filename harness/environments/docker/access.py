@@ -10,7 +10,7 @@ import asyncio
 import secrets
 import socket
 import struct
-from collections.abc import Mapping, Sequence, Set
+from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
 from functools import partial
 from typing import Final
@@ -26,6 +26,7 @@ from splitbrain.harness.environments.docker.remotes import run_with_exec, start_
 from splitbrain.harness.environments.docker.threads import Threads
 from splitbrain.harness.environments.docker.tunnel import ENGINE_HEADER, Forwarding, Tunnel, open_tunnel
 from splitbrain.harness.environments.linux.node_image import PYTHON
+from splitbrain.interfaces.system import Deployment
 
 SSH_PORT: Final = 22
 CONNECT_S: Final = 1.5
@@ -87,30 +88,30 @@ class NodeAccess:
         self._threads = threads
         self._opened = ExitStack()
 
-    async def open(
-        self, containers: Sequence[NodeContainer], ports: Mapping[str, int], needed: Set[str], extra: Sequence[int] = ()
-    ) -> dict[str, Endpoint]:
+    async def open(self, containers: Sequence[NodeContainer], systems: Mapping[str, Deployment]) -> dict[str, Endpoint]:
         """Make the nodes reachable, and return where each one is.
 
         Args:
-            ports: The product's usual port numbers by name.
-            needed: The names of those that a tunnel forwards, besides SSH.
-            extra: As `System.extra_ports`.
+            systems: What runs on each node, if anything. A tunnel forwards the ports that it needs, besides SSH.
         """
         first = containers[0]
         addresses = {container.node: container.address for container in containers}
+        ports = {node: systems[node].ports if node in systems else {} for node in addresses}
         if await self._threads.run(has_route, self._client, first.container, first.address):
-            return {node: Endpoint(host=address, ports=ports, ssh_port=SSH_PORT) for node, address in addresses.items()}
+            return {
+                node: Endpoint(host=address, ports=ports[node], ssh_port=SSH_PORT)
+                for node, address in addresses.items()
+            }
 
         endpoints = {}
         for node, host in loopback.choose_hosts(list(addresses)).items():
-            numbers = {port: loopback.reserve_port(self._opened, host, port) for port in set(ports.values())}
+            numbers = {port: loopback.reserve_port(self._opened, host, port) for port in set(ports[node].values())}
             endpoints[node] = Endpoint(
                 host=host,
-                ports={name: numbers[port] for name, port in ports.items()},
+                ports={name: numbers[port] for name, port in ports[node].items()},
                 ssh_port=loopback.reserve_port(self._opened, host),
             )
-        open_one = partial(self._open_tunnel_to, endpoints=endpoints, addresses=addresses, needed=needed, extra=extra)
+        open_one = partial(self._open_tunnel_to, endpoints=endpoints, addresses=addresses, systems=systems)
         await asyncio.gather(*(self._threads.run(open_one, container) for container in containers))
         return endpoints
 
@@ -130,8 +131,7 @@ class NodeAccess:
         container: NodeContainer,
         endpoints: Mapping[str, Endpoint],
         addresses: Mapping[str, str],
-        needed: Set[str],
-        extra: Sequence[int],
+        systems: Mapping[str, Deployment],
     ) -> None:
         node = container.node
         command = loopback.format_set_up(node, endpoints, addresses)
@@ -139,6 +139,8 @@ class NodeAccess:
         if result.status != 0:
             raise InfrastructureError(f"{node}: its address cannot be translated: {' '.join(result.errors.split())}")
         endpoint = endpoints[node]
+        needed = systems[node].list_needed_ports(is_called=True) if node in systems else set()
+        extra = [port for system in dict.fromkeys(systems.values()) for port in system.extra_ports]
         ports = {port: port for name, port in endpoint.ports.items() if name in needed}
         forwarding = Forwarding(host=endpoint.host, ports={SSH_PORT: endpoint.ssh_port} | ports)
         tunnel = open_tunnel(

@@ -13,6 +13,7 @@ import docker.errors
 from splitbrain.archive.store import MISSING_LOG
 from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.environments.docker.bounded_log import LOG_BYTES_MAX
+from splitbrain.harness.environments.docker.groups import DockerGroup
 from splitbrain.harness.environments.docker.node import DockerNode
 from splitbrain.harness.environments.supervised import SupervisedCluster
 from splitbrain.interfaces.product_protocol import Image, Members
@@ -29,11 +30,19 @@ class DockerCluster(SupervisedCluster[DockerNode]):
         image: Image,
         net: Net,
         read_logs: Callable[[str], IO[bytes]],
+        groups: Sequence[DockerGroup],
     ) -> None:
         super().__init__(nodes, members, net=net, faulty_port=0)
         self.image = image
         self.upgrade_image: Image = image
+        self.group_roles = {node: group.role for group in groups for node in group.nodes}
+        self.nodes = tuple(node for node in nodes if node not in self.group_roles)
         self._read_logs = read_logs
+        self._groups = groups
+
+    async def wait_for_groups(self, timeout_s: float) -> None:
+        for group in self._groups:
+            await group.wait_ready(self.by_name, timeout_s)
 
     def install_upgrade(self, node: str) -> None:
         super().install_upgrade(node)
@@ -49,7 +58,7 @@ class DockerCluster(SupervisedCluster[DockerNode]):
 
     async def collect_logs(self, directory: Path) -> None:
         """Write each node's logs to `directory/<node>/`, or the reason for a failure to `missing.txt` there."""
-        await asyncio.gather(*(asyncio.to_thread(self._collect, node, directory / node) for node in self.nodes))
+        await asyncio.gather(*(asyncio.to_thread(self._collect, node, directory / node) for node in self.all_nodes))
 
     def _collect(self, node: str, directory: Path) -> None:
         directory.mkdir(parents=True, exist_ok=True)

@@ -30,6 +30,7 @@ from splitbrain.harness.environments.docker.availability import (
 from splitbrain.harness.environments.docker.clocks import DockerClocks
 from splitbrain.harness.environments.docker.disks import DockerDisks
 from splitbrain.harness.environments.docker.engine import connect
+from splitbrain.harness.environments.docker.groups import obtain_groups
 from splitbrain.harness.environments.docker.images import build_node_image
 from splitbrain.harness.environments.docker.loopback import enter_namespace_with_loopback
 from splitbrain.harness.environments.docker.processes import DockerProcesses
@@ -97,7 +98,7 @@ class DockerEnvironment(Environment):
         lines = []
         for label, (product, chosen) in zip(labels, choices, strict=False):
             lines.append(f"{label}: {describe_image(product, chosen)}")
-        return lines
+        return lines + [f"image of {name}: {group.image}" for name, group in self.groups.items()]
 
     def find_unavailable(self, options: Mapping[str, Any]) -> Mapping[str, str]:
         reasons = dict(find_unsupported_faults(unprefix_options(options, self.name), self.system))
@@ -123,6 +124,7 @@ class DockerEnvironment(Environment):
                 client = await threads.run(stack.enter_context, connect())
                 images = ProductImages(client, self.base_image, threads.is_shutting_down, self.report_progress)
                 image = await threads.run(images.obtain, system, str(docker_options.get("image", "")))
+                groups = await threads.run(obtain_groups, images, system, self.groups, len(nodes))
                 node_image = await threads.run(
                     build_node_image, client, self.base_image, threads.is_shutting_down, self.report_progress
                 )
@@ -130,7 +132,7 @@ class DockerEnvironment(Environment):
                 if isinstance(system, AdaptsToImage):
                     system = system.with_image(image)
                 faulty_port = system.find_faulty_port(str(docker_options.get("port", "")))
-                provision = Provision(client, threads, run_id, needs=self.needs)
+                provision = Provision(client, threads, run_id, needs=self.needs, groups=groups)
                 async with _with_cleanup(provision.down):
                     cluster = await provision.up(
                         system, nodes, options, docker_options, image, upgrade_image, node_image

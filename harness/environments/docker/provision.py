@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping, Sequence
 from contextlib import AsyncExitStack, ExitStack
+from dataclasses import replace
 from functools import partial
 from typing import IO, Any, Final
 
@@ -35,6 +36,7 @@ from splitbrain.harness.environments.docker.engine import (
     find_concurrency_limit,
     format_error,
 )
+from splitbrain.harness.environments.docker.groups import DockerGroup, start_in_order
 from splitbrain.harness.environments.docker.loopback import Endpoint
 from splitbrain.harness.environments.docker.node import DockerNode, RunContext
 from splitbrain.harness.environments.docker.owner import identify_this_process
@@ -45,7 +47,6 @@ from splitbrain.harness.environments.linux.control import Control, Remote, Threa
 from splitbrain.harness.environments.linux.network import IptablesNet
 from splitbrain.harness.environments.linux.node_image import CAPTURE, FILE_CALLS, LOG_DIRECTORY, TRACER_STATE
 from splitbrain.harness.environments.linux.volume import Volume, plan_volumes, thaw_disks
-from splitbrain.harness.environments.supervised import start_nodes
 from splitbrain.harness.environments.traced_files import RemoteTracedFiles
 from splitbrain.interfaces.product_protocol import Image
 from splitbrain.interfaces.protocols import CRASH_POINTS, Clocks
@@ -61,8 +62,15 @@ class Provision:
     """Creates and removes one run's containers. `needs` is as `Environment.needs`."""
 
     def __init__(
-        self, client: DockerClient, threads: Threads, run_id: str, *, needs: frozenset[str] = frozenset()
+        self,
+        client: DockerClient,
+        threads: Threads,
+        run_id: str,
+        *,
+        needs: frozenset[str] = frozenset(),
+        groups: Sequence[DockerGroup] = (),
     ) -> None:
+        self._groups = groups
         self._is_traced = CRASH_POINTS in needs
         self._needs_clocks = "clocks" in needs
         self._client = client
@@ -90,20 +98,20 @@ class Provision:
 
         Args:
             product: The product under test.
-            nodes: The node names.
+            nodes: The names of the replicas.
             options: The product's options.
             own_options: The environment's options.
             image, node_image: The images of the product's containers and of ours.
             upgrade_image: The image that a rolling upgrade installs; `image` if there is none.
         """
         # Create our own containers, and connect to them.
+        systems = dict.fromkeys(nodes, product) | {node: group.system for group in self._groups for node in group.nodes}
+        all_nodes = list(systems)
         disks: dict[str, Volume] = {}
         if own_options.get("disk") == "loop":
-            disks = await self._make_disks(nodes)
-        containers = await self._create_nodes(nodes, node_image, disks)
-        self._endpoints = await self._node_access.open(
-            containers, product.ports, product.list_needed_ports(is_called=True), product.extra_ports
-        )
+            disks = await self._make_disks(all_nodes)
+        containers = await self._create_nodes(all_nodes, node_image, disks)
+        self._endpoints = await self._node_access.open(containers, systems)
         control = self._connect(containers, str(own_options.get("control", "ssh")))
         self._control = control
 
@@ -120,19 +128,23 @@ class Provision:
             data=data_directory,
             is_traced=self._is_traced,
         )
+        contexts = dict.fromkeys(nodes, context)
+        for group in self._groups:
+            contexts |= dict.fromkeys(group.nodes, await self._adapt_context(context, group))
+            image_names.append(group.image.name)
         for container in containers:
             name = container.node
-            self._nodes[name] = DockerNode(context, container, disks.get(name), self._endpoints[name])
+            self._nodes[name] = DockerNode(contexts[name], container, disks.get(name), self._endpoints[name])
 
         # Clocks and the capture must be ready before the first server starts.
         clocks = await self._prepare_clocks(control, own_options, set(image_names))
         if own_options.get("capture"):
             start_capture = ["sh", "-c", START_CAPTURE, "capture", *CAPTURE]
-            await control.on_nodes(nodes, lambda node: control.check(node, start_capture))
-        net = self._make_net(control, product)
+            await control.on_nodes(all_nodes, lambda node: control.check(node, start_capture))
+        net = self._make_net(control, systems)
 
-        members = await self._supervision.enter_async_context(start_nodes(list(self._nodes.values())))
-        cluster = DockerCluster(self._nodes, members, image, net, self._read_logs)
+        members = await self._supervision.enter_async_context(start_in_order(self._nodes, nodes, self._groups))
+        cluster = DockerCluster(self._nodes, members, image, net, self._read_logs, self._groups)
         cluster.processes = DockerProcesses(self._nodes)
         cluster.clocks = clocks
         call_tracer = self._call_tracer if self._is_traced else None
@@ -147,7 +159,7 @@ class Provision:
     async def try_node(self, node_image: str) -> bool:
         """Create one node without a product, and log in to it as a run does. Returns whether that took a tunnel."""
         containers = await self._create_nodes(["n1"], node_image, {})
-        self._endpoints = await self._node_access.open(containers, {}, set())
+        self._endpoints = await self._node_access.open(containers, {})
         self._control = self._connect(containers, "ssh")
         await self._control.check("n1", ["true"], repeatable=True)
         return bool(self._node_access.tunnels)
@@ -180,11 +192,16 @@ class Provision:
         if failed_tunnel:
             raise InfrastructureError(failed_tunnel)
 
-    def _make_net(self, control: Control, product: Deployment) -> IptablesNet:
-        net = IptablesNet(control, tuple(product.ports.values()))
+    async def _adapt_context(self, context: RunContext, group: DockerGroup) -> RunContext:
+        data = await self._threads.run(choose_data_directory, self._client, [group.image.name], group.system.data)
+        return replace(context, product=group.system, image=group.image, options={}, data=data)
+
+    def _make_net(self, control: Control, systems: Mapping[str, Deployment]) -> IptablesNet:
+        ports = dict.fromkeys(port for system in systems.values() for port in system.ports.values())
+        net = IptablesNet(control, tuple(ports))
         for node, endpoint in self._endpoints.items():
             for port_name, number in endpoint.ports.items():
-                net.renumbered[node, product.ports[port_name]] = number
+                net.renumbered[node, systems[node].ports[port_name]] = number
         return net
 
     async def _prepare_clocks(self, control: Control, own_options: Mapping[str, Any], images: set[str]) -> Clocks:

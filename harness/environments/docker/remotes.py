@@ -10,6 +10,7 @@ Limitations: with exec, a command that times out keeps running on the node.
 from __future__ import annotations
 
 import contextlib
+import json
 import shlex
 import socket
 import ssl
@@ -21,7 +22,7 @@ from typing import Any, Final
 from docker import DockerClient
 from docker.utils.socket import frames_iter
 
-from splitbrain.base.errors import RemoteError
+from splitbrain.base.errors import InfrastructureError, RemoteError
 from splitbrain.harness.environments.completed_command import OUTPUT_BYTES_MAX, CompletedCommand, shorten
 from splitbrain.harness.environments.docker.engine import ENGINE_ERRORS, format_error
 from splitbrain.harness.environments.linux.host import MINIMAL_ENVIRONMENT, ContainerOnHost
@@ -94,6 +95,30 @@ def start_exec(
             attached._response.close()
         attached.close()
         connection.close()
+
+
+class JsonLines:
+    """Exchanges JSON lines with a program in a container. `name` is what errors call that program."""
+
+    def __init__(self, connection: Any, name: str) -> None:
+        self._connection = connection
+        self._name = name
+        self._frames: Iterator[tuple[int, bytes]] = frames_iter(connection, tty=False)  # type: ignore[no-untyped-call]  # the SDK has no types
+
+    def call(self, request: object) -> Any:
+        """Send a line, and return the response. Raises `InfrastructureError` if the program has ended."""
+        output = errors = b""
+        try:
+            self._connection.sendall(f"{json.dumps(request)}\n".encode())
+            for stream, data in self._frames:
+                if stream != STDOUT:
+                    errors += data
+                elif (output := output + data).endswith(b"\n"):
+                    return json.loads(output)
+        except (OSError, *ENGINE_ERRORS) as error:
+            errors = format_error(error).encode()
+        lines = errors.decode(errors="replace").strip().splitlines() or ["its container has stopped"]
+        raise InfrastructureError(f"{self._name} has ended: {lines[-1]}")
 
 
 def _communicate(connection: socket.socket, stdin: bytes) -> dict[int, bytearray]:

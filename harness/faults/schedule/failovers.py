@@ -24,7 +24,6 @@ from msgspec.structs import replace
 from splitbrain.harness.faults.fault import sample_log_uniform
 from splitbrain.harness.faults.schedule.pacing import FAILOVER_ELECTIONS
 from splitbrain.harness.faults.schedule.scenarios import (
-    QUORUM_NODES,
     SCENARIOS,
     FaultMaker,
     SampledScenario,
@@ -33,9 +32,11 @@ from splitbrain.harness.faults.schedule.scenarios import (
     join_scenarios,
     repeat_shuffled,
 )
+from splitbrain.harness.faults.targets import ALL_COORDINATORS, ONE_APPLICATION, ONE_COORDINATOR
 from splitbrain.history.profile import GUESS_S
 from splitbrain.interfaces.lifecycle import Lifecycle
 from splitbrain.plan import Plan
+from splitbrain.plan.groups import APPLICATION, COORDINATOR
 from splitbrain.plan.script import PlannedFault
 from splitbrain.randomness.streams import Random
 
@@ -47,6 +48,8 @@ LAGGING: Final = "lagging-minority"
 VARIATIONS: Final = ("leader-keeps-follower", "deaf-leader")
 RARER_VARIATIONS: Final = ("partition-leader", "lost-replies", "partition-successors", "evicted-follower")
 """Scenarios of `scenarios.py` that end with a failover. One of the rarer ones follows each pass over the others."""
+WITH_COORDINATORS: Final = ("leader-loses-coordinators", "leader-loses-followers", "coordinators-lose-quorum")
+"""With coordinators, each pass begins with these."""
 OTHER_PARTITIONS: Final = ("splits", "partition-everyone", "bridge")
 """A run that has had all rarer variations gets these too."""
 SPARING_MAJORITY: Final = ("partition-leader", "deaf-leader", "kill-leader", "pause-leader")
@@ -87,12 +90,16 @@ SKEWS: Final = (
     Skew("followers", -1, comes_first=True),
     Skew(),  # skew may prevent the election, as it does in Redis Sentinel
 )
+GROUP_SKEWS: Final = {
+    COORDINATOR: (Skew(ALL_COORDINATORS, 1), Skew(ONE_COORDINATOR, -1, comes_first=True)),
+    APPLICATION: (Skew(ONE_APPLICATION, 1, comes_first=True),),
+}
 
 
 def can_fail_over(plan: Plan, lifecycle: Lifecycle) -> bool:
     """Whether the schedule suits a plan: replicas that elect a leader, a fault that replaces it, and enough time."""
     has_elections = lifecycle.elects and plan.options.get("leader_command") != "none"
-    has_replicas = plan.nodes > 1 and not plan.has_roles
+    has_replicas = plan.nodes > 1 and not plan.is_application
     has_time = bool(plan.scenarios) or plan.time_limit_s >= SCENARIO_S * len(plan.nemesis)
     return has_elections and has_replicas and has_time and any(kind in plan.nemesis for kind in FAILOVER_KINDS)
 
@@ -127,7 +134,7 @@ class _Sampler:
         """Yield two attempts at a plain failover. The script skips the second if the first succeeds."""
         plan = self._plan
         wait_s = plan.failover_wait_s or min(choose_wait_s(plan, self._lifecycle), FIRST_WAIT_SHARE * plan.time_limit_s)
-        has_quorum = plan.nodes >= QUORUM_NODES  # two nodes may be unable to elect, so the run does not wait
+        has_quorum = plan.can_elect  # two nodes may be unable to elect, so the run does not wait
         pauses_s = (0.0, RETRY_PAUSE_S) if has_quorum else (0.0,)
         for pause_s in pauses_s:
             fault = self._maker.fault(self._kind, "leader", self._maker.elections(1.5, 2.5), until="served")
@@ -148,7 +155,11 @@ class _Sampler:
         yield from map(self._sample_other, first)
 
         later = repeat_shuffled([*(name for name in others if name not in first), *first], self._random)
-        skews = repeat_shuffled(self._random.sample(SKEWS, len(SKEWS)), self._random)
+        choices = [
+            *SKEWS,
+            *(skew for role, more in GROUP_SKEWS.items() if self._plan.fault_targets(role) for skew in more),
+        ]
+        skews = repeat_shuffled(self._random.sample(choices, len(choices)), self._random)
         for name, faults in self._sample_variations():
             offset_s = sample_log_uniform(self._random, SKEW_ELECTIONS) * self._lifecycle.elect_s
             yield SampledScenario(name, self._add_skew(faults, next(skews), offset_s))
@@ -162,18 +173,18 @@ class _Sampler:
         rarer = self._random.sample(RARER_VARIATIONS, len(RARER_VARIATIONS))
         for rare in repeat_shuffled([*rarer, *OTHER_PARTITIONS], self._random):
             first, second = self._random.sample(VARIATIONS, 2)
-            for name in filter(self._is_survivable, (LAGGING, first, LAGGING, second, rare)):
+            for name in filter(self._is_survivable, (*WITH_COORDINATORS, LAGGING, first, LAGGING, second, rare)):
                 yield name, find_scenario(name).build(self._maker)
 
     def _is_survivable(self, name: str) -> bool:
         if not self._lifecycle.may_lose_majority:
             return name in SPARING_MAJORITY
-        return self._plan.nodes >= find_scenario(name).nodes_min
+        return find_scenario(name).fits(self._plan)
 
     def _list_others(self, *, keeps_data: bool) -> list[str]:
         """List the scenarios for the other fault types. A type that has none is its own scenario."""
         plan = self._plan
-        names = plan.scenarios or choose_scenarios(plan.nemesis, nodes=plan.nodes, keeps_data=keeps_data)
+        names = plan.scenarios or choose_scenarios(plan.nemesis, plan, keeps_data=keeps_data)
         wanted = [kind for kind in plan.nemesis if kind not in ("partition", CLOCK_SKEW)]
         others = [name for name in names if self._is_survivable(name) and SCENARIOS[name].kinds.intersection(wanted)]
         return others + [kind for kind in wanted if not any(kind in SCENARIOS[name].kinds for name in others)]

@@ -16,10 +16,15 @@ default target begins with a partition of the leader, whose duration counts from
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import cycle
 
 import msgspec
 
-from splitbrain.harness.faults.schedule.scenarios import FAULTS_MAX, QUORUM_NODES, find_scenario, sample_scenarios
+from splitbrain.harness.faults.catalogue import find_fault
+from splitbrain.harness.faults.schedule.scenarios import FAULTS_MAX, find_scenario, sample_scenarios
+from splitbrain.harness.faults.shapes import COORDINATOR_SHAPES, FROM_COORDINATORS, FROM_REPLICAS
+from splitbrain.harness.faults.targets import GROUP_TARGETS
+from splitbrain.plan.groups import COORDINATOR
 from splitbrain.plan.plan import AUTO_TARGET, Plan
 from splitbrain.plan.script import PlannedFault, split_target
 from splitbrain.randomness.streams import Random, Streams
@@ -46,7 +51,9 @@ def _sample_sequence(plan: Plan, kinds: tuple[str, ...], random: Random, is_real
     """Sample consecutive faults up to the time limit. The first ones cover every type, even in a short run."""
     faults: list[PlannedFault] = []
     unused = list(kinds)
-    is_automatic = plan.target == AUTO_TARGET and plan.partition == "auto" and not plan.has_roles
+    # Coordinators take longer to replace a leader than a fault usually lasts.
+    wants_failover = plan.target == AUTO_TARGET or (plan.target == "leader" and plan.has_role(COORDINATOR))
+    is_automatic = wants_failover and plan.partition == "auto" and not plan.is_application
     begins_with_leader = is_real and is_automatic and "partition" in kinds
     time_s = _sample_around(plan.interval_s, random)
     while (time_s < plan.time_limit_s or unused) and len(faults) < FAULTS_MAX:
@@ -67,12 +74,33 @@ def _sample_sequence(plan: Plan, kinds: tuple[str, ...], random: Random, is_real
         )
         faults.append(fault)
         time_s += duration_s + _sample_around(plan.interval_s, random)
+    if plan.groups:
+        faults = _include_groups(faults, plan)
     if begins_with_leader:
-        until = "served" if plan.nodes >= QUORUM_NODES else ""
+        until = "served" if plan.can_elect else ""
         faults[0] = msgspec.structs.replace(faults[0], target="leader", until=until)
     if faults[-1].at_s >= plan.time_limit_s:
         return _scale_times(faults, plan.time_limit_s / time_s)
     return faults
+
+
+def _include_groups(faults: Sequence[PlannedFault], plan: Plan) -> list[PlannedFault]:
+    """Let the faults of each type take turns among the replicas and the groups, where the plan leaves that open."""
+    shapes = [plan.partition]
+    if plan.partition == "auto" and plan.has_role(COORDINATOR):
+        shapes += {AUTO_TARGET: COORDINATOR_SHAPES, "leader": (FROM_COORDINATORS, FROM_REPLICAS)}.get(plan.target, ())
+    targets = ["random"]
+    targets += [name for name, (count, role) in GROUP_TARGETS.items() if count == "one" and plan.fault_targets(role)]
+    turns = {kind: cycle(shapes if kind == "partition" else targets) for kind in plan.nemesis}
+    varied = []
+    for fault in faults:
+        if fault.kind == "partition":
+            varied.append(msgspec.structs.replace(fault, partition=next(turns[fault.kind])))
+        elif plan.target == AUTO_TARGET and find_fault(fault.kind).suits_any_server:
+            varied.append(msgspec.structs.replace(fault, target=next(turns[fault.kind])))
+        else:
+            varied.append(fault)
+    return varied
 
 
 def _scale_times(faults: Sequence[PlannedFault], share: float) -> list[PlannedFault]:

@@ -22,8 +22,11 @@ from msgspec.structs import replace
 from splitbrain.base.errors import PlanError, suggest_name
 from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.faults.fault import sample_log_uniform
-from splitbrain.harness.faults.targets import DEPENDENCIES, VOTER
+from splitbrain.harness.faults.shapes import FROM_COORDINATORS, FROM_REPLICAS, NO_QUORUM
+from splitbrain.harness.faults.targets import ALL_COORDINATORS, DEPENDENCIES, ONE_APPLICATION, ONE_COORDINATOR, VOTER
 from splitbrain.history.profile import GUESS_S
+from splitbrain.plan import Plan
+from splitbrain.plan.groups import APPLICATION, COORDINATOR
 from splitbrain.plan.script import SAME_NODE, START, Cue, PlannedFault, Until
 from splitbrain.randomness.streams import Random
 
@@ -55,6 +58,8 @@ FIRST_SCENARIOS: Final = (
     "partition-services",
     "partition-leader",
     "kill-leader",
+    "kill-coordinator",
+    "kill-application",
     "clock-in-partition",
     "partition-follower",
     "power-all",
@@ -147,8 +152,9 @@ class Scenario:
         needs_disk: Whether a correct system survives it only if its nodes keep their data when they restart.
         nodes_min: The smallest cluster in which it makes sense.
         causes: The phase into which it puts a node, for crash points (`faults/phases.py`); "" for none.
-        suits: Whether it is for replicas of one server, for services that have roles (`Plan.has_roles`), or for both.
+        suits: Whether it is for replicas of one server, for services (`Plan.is_application`), or for both.
             One for "failovers" is sampled only by the failover schedule (`failovers.py`).
+        role: The role that one of the plan's groups must have; "" for none.
     """
 
     kinds: frozenset[str]
@@ -158,6 +164,11 @@ class Scenario:
     nodes_min: int = 1
     causes: str = ""
     suits: Suits = "both"
+    role: str = ""
+
+    def fits(self, plan: Plan) -> bool:
+        """Whether a plan has the nodes that it needs."""
+        return plan.nodes >= self.nodes_min and (not self.role or plan.has_role(self.role))
 
 
 SCENARIOS: Final[dict[str, Scenario]] = {}
@@ -173,6 +184,7 @@ def _scenario(
     nodes_min: int = 2,
     causes: str = "",
     suits: Suits = "replicas",
+    role: str = "",
 ) -> Callable[[Chain], Chain]:
     """Return a decorator that adds a function to SCENARIOS. `kinds` are separated by spaces."""
 
@@ -185,6 +197,7 @@ def _scenario(
             nodes_min=nodes_min,
             causes=causes,
             suits=suits,
+            role=role,
         )
         return build
 
@@ -468,6 +481,52 @@ def _kill_in_membership_change(maker: FaultMaker) -> list[PlannedFault]:
     return [removal, maker.fault("kill", "leader", maker.elections(0.05, 0.3), at_s=maker.elections(0.01, 0.3))]
 
 
+# ── coordinators, and an application in front of the replicas ─────────────────────────────────────────────────────────
+
+
+@_scenario("leader-loses-coordinators", "partition", weight=2.0, nodes_min=1, role=COORDINATOR)
+def _leader_loses_coordinators(maker: FaultMaker) -> list[PlannedFault]:
+    """Separate the leader from only its coordinators. They replace it, while its followers still acknowledge it."""
+    return [replace(maker.replace_leader("partition"), partition=FROM_COORDINATORS)]
+
+
+@_scenario("leader-loses-followers", "partition", weight=2.0, role=COORDINATOR)
+def _leader_loses_followers(maker: FaultMaker) -> list[PlannedFault]:
+    """Separate the leader from only its followers, and then isolate it. Its coordinators may not know of the lag."""
+    lag = maker.fault("partition", "leader", 0.0, until="last", shape=FROM_REPLICAS)
+    return [lag, maker.replace_leader("partition", at_s=maker.elections(2.0, 6.0))]
+
+
+@_scenario("coordinators-lose-quorum", "partition", nodes_min=1, role=COORDINATOR)
+def _coordinators_lose_quorum(maker: FaultMaker) -> list[PlannedFault]:
+    """Take the coordinators' quorum away for as long as an election would take. The leader cannot renew its lease."""
+    return [maker.fault("partition", ALL_COORDINATORS, maker.elections(0.5, 1.5), until="elected", shape=NO_QUORUM)]
+
+
+@_scenario("kill-coordinator", "kill", nodes_min=1, role=COORDINATOR)
+def _kill_coordinator(maker: FaultMaker) -> list[PlannedFault]:
+    """Kill one coordinator. The replicas that use it must move their sessions to another."""
+    return [maker.fault("kill", ONE_COORDINATOR, maker.elections(1.0, 6.0))]
+
+
+@_scenario("kill-coordinators", "kill", weight=0.6, needs_disk=True, nodes_min=1, role=COORDINATOR)
+def _kill_coordinators(maker: FaultMaker) -> list[PlannedFault]:
+    """Kill all coordinators. They must remember which replica is the leader."""
+    return [maker.fault("kill", ALL_COORDINATORS, maker.elections(0.5, 6.0))]
+
+
+@_scenario("pause-coordinator", "pause", weight=0.6, nodes_min=1, role=COORDINATOR)
+def _pause_coordinator(maker: FaultMaker) -> list[PlannedFault]:
+    """Pause one coordinator. It resumes with expired timers, and may depose a healthy leader."""
+    return [maker.fault("pause", ONE_COORDINATOR, maker.elections(2.0, 10.0))]
+
+
+@_scenario("kill-application", "kill", weight=0.6, nodes_min=1, role=APPLICATION)
+def _kill_application(maker: FaultMaker) -> list[PlannedFault]:
+    """Kill one node of the application. After its restart, it must find the leader before it forwards requests."""
+    return [maker.fault("kill", ONE_APPLICATION, maker.elections(0.5, 3.0))]
+
+
 # ── an application loses the services behind it ──────────────────────────────────────────────────────────────────────
 
 
@@ -554,35 +613,32 @@ def find_scenario(name: str) -> Scenario:
     )
 
 
-def list_feasible(kinds: Collection[str], *, nodes: int, keeps_data: bool, has_roles: bool = False) -> list[str]:
+def list_feasible(kinds: Collection[str], plan: Plan, *, keeps_data: bool) -> list[str]:
     """List the scenarios that a correct system survives, and that need only these fault types.
 
     Args:
         kinds: The fault types that may happen.
-        nodes: The size of the cluster.
+        plan: Gives the size of the cluster, and the roles of its nodes.
         keeps_data: Whether a node is meant to have its data after a restart.
-        has_roles: Whether the nodes are services with roles, and not replicas.
     """
     names = []
     for name in (*SCENARIOS, *sorted(kinds)):
         scenario = find_scenario(name)
-        is_survivable = nodes >= scenario.nodes_min and (keeps_data or not scenario.needs_disk)
-        is_suitable = scenario.suits in ("both", "services" if has_roles else "replicas")
+        is_survivable = scenario.fits(plan) and (keeps_data or not scenario.needs_disk)
+        is_suitable = scenario.suits in ("both", "services" if plan.is_application else "replicas")
         if is_survivable and is_suitable and scenario.kinds.issubset(kinds):
             names.append(name)
     return names
 
 
-def choose_scenarios(
-    kinds: Collection[str], *, nodes: int, keeps_data: bool, has_roles: bool = False
-) -> tuple[str, ...]:
+def choose_scenarios(kinds: Collection[str], plan: Plan, *, keeps_data: bool) -> tuple[str, ...]:
     """Return the scenarios of the table that the system should survive, the most useful ones first."""
-    feasible = list_feasible(kinds, nodes=nodes, keeps_data=keeps_data, has_roles=has_roles)
+    feasible = list_feasible(kinds, plan, keeps_data=keeps_data)
     feasible = [name for name in feasible if name in SCENARIOS]
     preferred = list(FIRST_SCENARIOS)
     if not keeps_data:
         preferred.insert(0, "partition-then-kill")  # the only kill that such a system must survive
-    if has_roles:
+    if plan.is_application:
         preferred.insert(1, "kill-all")  # a scenario for services takes long, and a short run should kill, too
     first = [name for name in preferred if name in feasible]
     others = [name for name in feasible if name not in preferred]

@@ -9,7 +9,7 @@ from splitbrain.harness.faults.catalogue import find_fault, general_faults
 from splitbrain.harness.faults.links import DELAYING_KINDS, RANGES
 from splitbrain.harness.faults.schedule.scenarios import find_scenario
 from splitbrain.harness.faults.schedule.triggers import check_triggers
-from splitbrain.harness.faults.shapes import SHAPES
+from splitbrain.harness.faults.shapes import ALL_SHAPES
 from splitbrain.harness.faults.targets import NAMED, validate, validate_end
 from splitbrain.history.circumstances import LEASE_HOLDER
 from splitbrain.history.holders import ACQUIRE, LOCK_HOLDER
@@ -103,8 +103,8 @@ def _check_operation(plan: Plan, operations: Collection[str], op: PlannedOp, whe
         raise PlanError(f"{where}: at_s must not be negative, found {op.at_s:g}.")
     if op.f not in operations:
         raise PlanError(f"{where}: the system offers no {op.f!r}.{suggest_name(op.f, operations)}")
-    if op.node is not None and op.node not in plan.node_names():
-        raise PlanError(f"{where}: there is no node {op.node!r}.{suggest_name(op.node, plan.node_names())}")
+    if op.node is not None and op.node not in plan.all_node_names():
+        raise PlanError(f"{where}: there is no node {op.node!r}.{suggest_name(op.node, plan.all_node_names())}")
 
 
 def _check_delay(kind: str, delay_ms: float) -> None:
@@ -132,11 +132,11 @@ def _check_fault(plan: Plan, fault: PlannedFault) -> None:
     if nodes == SAME_NODE and fault.is_timed:
         raise PlanError(f"the target {SAME_NODE!r} is where a trigger happened, and it has none.")
     if nodes != SAME_NODE:
-        validate(fault.target, plan.node_names())
-    if fault.partition not in SHAPES:
-        raise PlanError(f"there is no partition shape {fault.partition!r}.{suggest_name(fault.partition, SHAPES)}")
+        validate(fault.target, plan.all_node_names())
+    if fault.partition not in ALL_SHAPES:
+        raise PlanError(f"there is no partition shape {fault.partition!r}.{suggest_name(fault.partition, ALL_SHAPES)}")
     for cut in fault.links or ():
         for end in cut:
-            validate_end(end, plan.node_names())
+            validate_end(end, plan.all_node_names())
     if fault.after is not None and fault.after.count < 1:
         raise PlanError(f"count must be at least 1, found {fault.after.count}.")

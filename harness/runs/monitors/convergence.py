@@ -83,7 +83,7 @@ class ConvergenceMonitor(Monitor):
 
     @staticmethod
     def applies_to(plan: Plan) -> bool:
-        return plan.nodes > 1 and bool(plan.nemesis) and not plan.has_roles
+        return plan.nodes > 1 and bool(plan.nemesis) and not plan.is_application
 
     def list_probes(self) -> Sequence[Probe]:
         run = self.run

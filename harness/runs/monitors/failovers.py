@@ -49,7 +49,7 @@ class FailoverMonitor(Monitor):
 
     @staticmethod
     def applies_to(plan: Plan) -> bool:
-        return plan.nodes > 1 and bool(plan.nemesis) and not plan.has_roles
+        return plan.nodes > 1 and bool(plan.nemesis) and not plan.is_application
 
     @asynccontextmanager
     async def during_main(self) -> AsyncIterator[None]:

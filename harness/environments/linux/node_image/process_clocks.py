@@ -5,6 +5,7 @@
     python3 process_clocks.py freeze 1              it is frozen
     python3 process_clocks.py monotonic 1           monotonic clocks are affected too
     python3 process_clocks.py show wall             prints the server's offset from the kernel's clock
+    python3 process_clocks.py serve                 reads these commands as JSON lines; resets the clock at their end
 
 Programs read the clock through the vDSO, a small library that the kernel maps into every process. Its last page ends in
 zeros. There we write vdso.bin (from vdso.c), and the first bytes of the clock functions are replaced by jumps to it. A
@@ -63,6 +64,8 @@ SHT_DYNSYM = 11
 SYMBOL_BYTES = 24
 SECTION_BYTES = 64
 CLOCK_IDS = {"wall": 0, "monotonic": 1}
+PTRACE_SEIZE = 0x4206
+PTRACE_INTERRUPT = 0x4207
 TRIES = 100
 PAUSE_S = 0.005
 POLL_S = 0.05
@@ -145,7 +148,7 @@ class Vdso:
         offset = find_free_offset(image, code)
         entries = find_functions(image)
         for _ in range(TRIES):
-            with stop_temporarily(self._pid, is_paused=is_paused):
+            with stop_init() if self._pid == 1 else stop_temporarily(self._pid, is_paused=is_paused):
                 if any(self._would_resume_in_jump(thread, entries.values()) for thread in _threads(self._pid)):
                     continue  # let the process run on, and try again
                 self._write(offset, code)
@@ -260,6 +263,33 @@ def stop_temporarily(pid: int, *, is_paused: bool) -> Iterator[None]:
         if was_running:
             with suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGCONT)
+
+
+@contextmanager
+def stop_init() -> Iterator[None]:
+    """Stop process 1 for the duration of the block. It ignores a SIGSTOP from inside its own container.
+
+    A thread of ours traces it instead. When that thread ends, the kernel resumes the process, with its pending signals.
+    """
+    from concurrent.futures import ThreadPoolExecutor  # here, since every node imports this module at its start
+
+    ptrace = ctypes.CDLL(None).ptrace
+
+    def interrupt() -> bool:
+        threads = _threads(1)
+        for thread in threads:
+            ptrace(PTRACE_SEIZE, thread, None, None)  # fails if we trace it already
+        results = [ptrace(PTRACE_INTERRUPT, thread, None, None) for thread in threads]
+        return not any(results) and _all_threads_in(1, "TtD")
+
+    with ThreadPoolExecutor(max_workers=1) as tracer:
+        for _ in range(TRIES):
+            if tracer.submit(interrupt).result():
+                break
+            time.sleep(PAUSE_S)
+        else:
+            raise ClockError("process 1 cannot be stopped")
+        yield
 
 
 @lru_cache(maxsize=16)
@@ -490,8 +520,26 @@ def main(verb: str, argument: str, in_background: Callable[[Callable[[], None]],
     return ""
 
 
+def serve() -> None:
+    """Run the commands on standard input. When it closes, as it does if the harness dies, reset a skewed clock."""
+    STATE.parent.mkdir(exist_ok=True)
+    is_skewed = False
+    try:
+        for line in sys.stdin:
+            verb, argument = json.loads(line)
+            is_skewed |= verb == "offset"
+            sys.stdout.write(f"{json.dumps(main(verb, argument))}\n")
+            sys.stdout.flush()
+    finally:
+        if is_skewed:
+            main("offset", "0")
+
+
 if __name__ == "__main__":
     try:
-        sys.stdout.write(main(sys.argv[1], sys.argv[2], start_daemon))
+        if sys.argv[1] == "serve":
+            serve()
+        else:
+            sys.stdout.write(main(sys.argv[1], sys.argv[2], start_daemon))
     except (ClockError, OSError) as error:
         sys.exit(f"the server's clock cannot be set or read: {error}")

@@ -49,7 +49,7 @@ def test_the_evidence_of_a_link_fault_covers_each_probed_link(kind, symptoms, su
     nodes, planned = ("n1", "n2"), Stub(delay_ms=100, scenario="")
     for during, after in product((nodes, ("n1",), ("n2",)), ((), ("n2",))):
         net = ScriptedNet(symptoms, [during, after])
-        context = Stub(planned=planned, random=Random(1), cluster=Stub(nodes=nodes), interface=lambda _, net=net: net)
+        context = Stub(planned=planned, random=Random(1), all_nodes=nodes, interface=lambda _, net=net: net)
         fault = kind.make(context)
         with closing(SimEnvironment(1).new_event_loop()) as loop:
             assert loop.run_until_complete(fault.inject(["n1"])).proven == (suffices and during == nodes)

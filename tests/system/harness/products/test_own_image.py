@@ -108,3 +108,47 @@ def test_the_etcd_example_is_valid_unless_its_commands_do_nothing(does_nothing, 
         words = shlex.split("--rate 30 --time-limit 25 --target leader --seed 1")
         cli.main(["run", str(plan), *words, "--image", image, "--store", str(tmp_path / "store")])
     assert ("UNTESTED ?  No switchover" if does_nothing else "VALID ✓") in capsys.readouterr().out
+
+
+def test_groups_start_in_order_and_reach_each_other(tmp_path):
+    """Each server fetches a file from the group before it, and serves that. A replica that starts too early exits."""
+    serve = "exec /busybox httpd -f -p {port}"
+
+    async def scenario(image):
+        store = {"role": "coordinator", "server": f"sleep 1; echo $WORD >word; {serve}", "server_env": "WORD={node}"}
+        proxy = {"role": "application", "server": f"/busybox wget http://{{replicas.first}}/word && {serve}"}
+        groups = {"store": store | {"image": image, "server_port": 82}, "web": proxy | {"image": image}}
+        options = {"image": image, "client": "true", "server": f"/busybox wget http://{{store.first}}/word && {serve}"}
+        test = resolve({"nodes": 1, "nemesis": ["kill"], "options": options, "groups": groups})
+        async with provision(test, test.build_environment(), f"test-groups-{os.getpid()}") as cluster:
+            await test.system.wait_ready(cluster, test.settings, 30)
+            await cluster.wait_for_groups(30)
+            assert (cluster.nodes, cluster.client_facing_nodes) == (("n1",), ("n3",))
+            assert await cluster.members["n3"].run("cat", "word") == "n2\n"
+            await cluster.clocks.set_offset_ns("n2", 60 * 10**9)
+            assert await cluster.clocks.offset_ns("n2") == pytest.approx(60e9, abs=1e9)
+            await cluster.processes.kill("n2")
+            with pytest.raises(SetupError, match=r"groups\.store: n2"):
+                await cluster.wait_for_groups(30)
+            await cluster.collect_logs(tmp_path / "logs")
+        assert len(list(tmp_path.glob("logs/*/server.log"))) == 3
+
+    (tmp_path / "Dockerfile").write_text(SCRATCH)
+    with connect() as client:
+        base = build_node_image(client, None, lambda: False)
+    with build(tmp_path, base) as image:
+        asyncio.run(scenario(image))
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(("synchronous", "verdict"), [("false", "writes are gone"), ("true", "VALID ✓")])
+def test_the_patroni_example_loses_writes_unless_replication_is_synchronous(synchronous, verdict, tmp_path, capsys):
+    example = ROOT / "examples" / "patroni"
+    text = (example / "plan.toml").read_text().replace("SYNCHRONOUS=false", f"SYNCHRONOUS={synchronous}")
+    with connect() as client:
+        base = find_base(client, None, lambda: False)
+    with build(example, base) as patroni, build(ROOT / "examples" / "etcd-image", base) as etcd:
+        plan = tmp_path / "plan.toml"
+        plan.write_text(text.replace("example-patroni", patroni).replace("my-etcd", etcd))
+        cli.main(["run", str(plan), "--seed", "1", "--store", str(tmp_path / "store")])
+    assert verdict in " ".join(capsys.readouterr().out.split())

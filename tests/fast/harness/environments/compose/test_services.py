@@ -37,13 +37,13 @@ def test_clients_call_some_services_and_faults_affect_others() -> None:
     entries = selection.select(PROJECT)
     plan = Plan(nodes=3, services=tuple(map(selection.describe, entries)))
     assert list(map(get_service_name, entries)) == ["web", "db", "worker"]
-    assert (plan.client_facing_nodes(), plan.fault_targets(), plan.has_roles) == (("n1",), ("n2",), True)
+    assert (plan.client_facing_nodes(), plan.fault_targets(), plan.is_application) == (("n1",), ("n2",), True)
     assert choose_network(entries, selection) == "back"
 
 
 def test_a_plan_without_roles_is_stored_as_before() -> None:
     assert b"services" not in Plan().to_json()
-    assert not Plan().has_roles
+    assert not Plan().is_application
 
 
 def test_each_service_has_its_own_port() -> None:
@@ -61,8 +61,9 @@ def test_different_servers_are_not_mistaken_for_one_cluster() -> None:
 
 
 def test_services_and_replicas_get_different_scenarios() -> None:
-    of_services = list_feasible(["partition"], nodes=3, keeps_data=True, has_roles=True)
-    of_replicas = list_feasible(["partition"], nodes=3, keeps_data=True)
+    services = tuple(map(ServiceSelection.parse({"call": "web"}).describe, PROJECT))
+    of_services = list_feasible(["partition"], Plan(nodes=3, services=services), keeps_data=True)
+    of_replicas = list_feasible(["partition"], Plan(nodes=3), keeps_data=True)
     assert "mute-services" in set(of_services) - set(of_replicas)
     assert "bridge" in set(of_replicas) - set(of_services)
 
@@ -130,6 +131,7 @@ def test_a_test_may_name_a_service_that_has_one_node(monkeypatch: pytest.MonkeyP
 
 
 def test_the_error_says_what_running_containers_cannot_show() -> None:
-    [sentence] = list_not_tested(ComposeEnvironment(None), {})
+    sentence = " ".join(list_not_tested(ComposeEnvironment(None), {}))
+    assert "--nemesis clock-skew" in sentence
     assert "a missing fsync" in sentence
     assert "--on local" not in sentence

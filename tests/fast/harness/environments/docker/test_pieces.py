@@ -377,7 +377,7 @@ def test_a_node_without_logs_is_reported_in_a_file(tmp_path: Path) -> None:
         return pack_tar(("packets.pcap", b"some"))
 
     nodes = {"n1": FakeNodeWithLog(), "n2": FakeNodeWithLog()}
-    asyncio.run(DockerCluster(nodes, None, None, None, read_logs).collect_logs(tmp_path))
+    asyncio.run(DockerCluster(nodes, None, None, None, read_logs, ()).collect_logs(tmp_path))
     assert (tmp_path / "n1" / "server.log").read_text() == "fine\n"
     assert (tmp_path / "n1" / "packets.pcap").read_text() == "some"
     explanation = (tmp_path / "n2" / "missing.txt").read_text()

@@ -7,6 +7,7 @@ import json
 import os
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -25,6 +26,7 @@ from splitbrain.history.circumstances import ClusterStatus
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.interfaces.system import System
 from splitbrain.plan import Plan
+from splitbrain.plan.groups import Group
 from splitbrain.plan.script import PlannedFault
 from tests.support.containers import eventually
 from tests.support.leftovers import remove_leftovers
@@ -342,3 +344,38 @@ def test_only_an_exit_that_the_harness_did_not_request_is_listed(project: Any) -
     [ending] = asyncio.run(main())
     assert (ending.node, ending.code, ending.last_lines) == ("n2", 137, "started")
     assert states(client, containers) == ["running", "exited"]  # what the user has stopped is not ours to start
+
+
+@pytest.mark.x86_64
+@pytest.mark.parametrize("kills_helper", [False, pytest.param(True, marks=pytest.mark.extended)])
+def test_clock_skew_reaches_process_1_and_ends_with_the_run(project: Any, kills_helper: bool) -> None:
+    client, options, containers = project
+    template = client.api.inspect_container(containers["a"])
+    labels = template["Config"]["Labels"] | {"com.docker.compose.service": "clock"}
+    script = "import time\nwhile True: print(time.time()); time.sleep(0.05)"
+    clock = client.containers.run(template["Image"], entrypoint=["python3", "-uc", script], labels=labels, detach=True)
+    containers["clock"] = clock.id
+
+    def shows_offset(offset_s: float) -> bool:
+        return eventually(lambda: abs(float(clock.logs(tail=1) or 0) - time.time() - offset_s) < 2)
+
+    async def main() -> None:
+        environment = ComposeEnvironment(None)
+        environment.needs = frozenset({"clocks"})
+        environment.groups = {"clock": Group(role="coordinator")}
+        async with environment.cluster(Sleeper(), ("n1",), options | {"service": "a"}, RUN_ID) as cluster:
+            assert cluster.clocks is not None and cluster.processes is not None
+            assert (cluster.nodes, cluster.all_nodes) == (("n1",), ("n1", "n2"))
+            await cluster.processes.kill("n2")
+            await cluster.processes.start("n2")
+            await cluster.clocks.set_offset_ns("n2", 3600 * 10**9)
+            assert await cluster.clocks.offset_ns("n2") == pytest.approx(3600e9, abs=1e9)
+            assert await cluster.clocks.offset_ns("n1") == 0
+            for helper in client.api.containers(filters={"label": f"splitbrain.run={RUN_ID}"}):
+                if kills_helper and helper["Command"].endswith("serve"):
+                    client.api.kill(helper)
+            assert shows_offset(3600)
+
+    asyncio.run(main())
+    assert shows_offset(0)
+    assert not any(change.run_id == RUN_ID for change in list_leftovers())
