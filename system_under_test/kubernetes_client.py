@@ -201,7 +201,7 @@ class KubernetesClient(WatchingClient):
         revision = parse_revision(resource)
         if line["type"] == "BOOKMARK":
             return revision
-        key = resource["data"]["key"]
+        key = resource.get("data", {}).get("key") or resource["metadata"]["name"]  # a corrupt one may have no data
         if line["type"] == "DELETED":
             return [["delete", key, None, revision]]
         return [["put", key, parse_or_describe(_get_text(resource)), revision]]

@@ -22,7 +22,13 @@ from splitbrain.harness.products.key_value import KeyValueClient
 from splitbrain.harness.products.sql import READ_OPTION
 from splitbrain.interfaces.protocols import Cluster
 from splitbrain.plan import Plan
-from splitbrain.system_under_test.mongodb_client import COLLECTION, DATABASE, MongodbSession, MongodbStore, get_text
+from splitbrain.system_under_test.mongodb_client import (
+    COLLECTION,
+    DATABASE,
+    MongodbSession,
+    MongodbStore,
+    read_texts,
+)
 
 REPLICA_SET = "splitbrain"
 OPERATOR = "__system"
@@ -307,7 +313,7 @@ class Mongodb(sb.KeyValue):
     def read_replica(self, node: sb.Node, keys: Sequence[str], options: Mapping[str, Any]) -> dict[str, str]:
         documents = self._client_pools.get(node)[DATABASE][COLLECTION]
         with pymongo.timeout(READ_REPLICA_S):
-            return {document["_id"]: get_text(document) for document in documents.find({"_id": {"$in": keys}})}
+            return read_texts(documents, keys)
 
     async def close_clients(self) -> None:
         await asyncio.to_thread(self._client_pools.close)

@@ -216,6 +216,11 @@ class MongodbStore:
         return session.client[self.database][self.collection]
 
 
+def read_texts(documents: Collection[Any], keys: Sequence[str]) -> dict[str, str]:
+    """Return the stored text of each of these keys that exists."""
+    return {document["_id"]: get_text(document) for document in documents.find({"_id": {"$in": keys}})}
+
+
 def get_text(document: Mapping[str, Any]) -> str:
     """Return the text of a document. If a corrupt one has none, return a description that is not JSON."""
     text = document.get("text")

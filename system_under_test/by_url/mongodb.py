@@ -29,7 +29,7 @@ from splitbrain.harness.clients.urls import CALL_S, URL_READ_OPTION, ClientUrl, 
 from splitbrain.interfaces.system import STATUS_S
 from splitbrain.plan import Setting
 from splitbrain.system_under_test.mongodb import CAUSAL_SESSIONS, READ_CONCERN, WRITE_CONCERN, Mongodb
-from splitbrain.system_under_test.mongodb_client import DATABASE, MongodbStore, get_text
+from splitbrain.system_under_test.mongodb_client import DATABASE, MongodbStore, read_texts
 
 IGNORED_PARAMETERS = ("retrywrites", "retryreads", "directconnection", "w", "readpreference", "readconcernlevel")
 """Parameters that a URL often has, and that are ignored: a test never retries, and flags set the others."""
@@ -109,7 +109,7 @@ class MongodbByUrl(UrlClients, Mongodb):
     def read_replica(self, node: sb.Node, keys: Sequence[str], options: Mapping[str, Any]) -> dict[str, str]:
         documents = self._client_pools.get(node)[self.url.path or DATABASE][node.members.name]
         with pymongo.timeout(CALL_S):
-            return {document["_id"]: get_text(document) for document in documents.find({"_id": {"$in": keys}})}
+            return read_texts(documents, keys)
 
     def find_servers(self, members: sb.Members) -> sb.Members:
         return members if self.servers is None else self.members_of(self.servers)

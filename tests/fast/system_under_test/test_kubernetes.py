@@ -122,6 +122,8 @@ def test_events_bookmarks_and_410_are_translated() -> None:
     parse = SYSTEM.client(CLUSTER, "n1", {}, 0).parse_response
     assert parse({"type": "MODIFIED", "object": config_map(5)}) == [["put", "k", 1, 5]]
     assert parse({"type": "DELETED", "object": config_map(6)}) == [["delete", "k", None, 6]]
+    without_data = {"metadata": {"name": "x", "resourceVersion": "7"}}
+    assert parse({"type": "MODIFIED", "object": without_data})[0][:2] == ["put", "x"]
     assert parse({"type": "BOOKMARK", "object": {"metadata": {"resourceVersion": "8"}}}) == 8
     with pytest.raises(Refused, match=r"^compacted: 41$"):
         parse({"type": "ERROR", "object": {"code": 410, "message": "too old resource version: 3 (40)"}})
