@@ -129,6 +129,7 @@ class Model:
         untouched: The result of reading a never-written object if the header has no `initial`, such as a counter's 0. A
             history whose reads return nothing else does not show that any write took effect.
         begins_full: Whether its objects hold data from the beginning, as a bank does.
+        initial_map: If `--initial` must be a map, what it holds, for the error message.
         has_stateless_processes: Whether no process holds anything between its operations, such as a stream or a lock.
             Then a history with many equal timestamps can be proven invalid without trying every order of them.
         from_unknown: The same model with an `initial` that stands for any state, if it has such a form. It checks a
@@ -162,6 +163,7 @@ class Model:
     begins_empty: bool = False
     untouched: Any = None
     begins_full: bool = False
+    initial_map: str = ""
     has_stateless_processes: bool = False
     from_unknown: Model | None = None
     extensions: tuple[Model, ...] = ()

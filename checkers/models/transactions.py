@@ -22,6 +22,7 @@ BANK: Final = Model(
     checkers=import_checkers("transactions.bank:Bank"),
     summary="accounts with a constant total balance: transfer, and read of all balances",
     begins_full=True,
+    initial_map="""the balance of each account, such as '{"0": 10, "1": 10}'""",
     has_stateless_processes=True,
 )
 COMMENTS: Final = Model(

@@ -23,12 +23,8 @@ def reject_ignored_options(options: CheckOptions, name: str) -> None:
         initial = options.header_fields()["initial"]
         if initial not in (None, []):
             raise UsageError(f"The model {name} always starts empty: remove --initial, and record the first writes.")
-    if (
-        options.initial is not None
-        and model.name == "bank"
-        and not isinstance(options.header_fields()["initial"], dict)
-    ):
-        raise UsageError("""--initial needs the balance of each account, such as '{"0": 10, "1": 10}'.""")
+    if options.initial is not None and model.initial_map and not isinstance(options.header_fields()["initial"], dict):
+        raise UsageError(f"--initial needs {model.initial_map}.")
     functions = find_functions(model.name)
     has_single_reads = not model.is_transactional and ("read" in functions or "get" in functions)
     if options.nil_reads == "unknown" and not has_single_reads:
