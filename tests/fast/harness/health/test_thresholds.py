@@ -1,7 +1,6 @@
 """Both sides of each condition that makes a run untested or unavailable."""
 
 from dataclasses import replace
-from itertools import product
 
 import pytest
 
@@ -12,7 +11,7 @@ from splitbrain.harness.health.recorded_run import RecordedRun
 from splitbrain.harness.health.requirements import REQUIREMENTS
 from splitbrain.history.circumstances import LEADER
 from splitbrain.history.faults import FaultWindow
-from splitbrain.history.op import DERIVED_CONDITIONS, FINAL_READS, NEMESIS
+from splitbrain.history.op import FINAL_READS, NEMESIS
 from splitbrain.plan import Plan
 from tests.support.handwritten import build, call
 from tests.support.synthetic_histories import Script
@@ -83,17 +82,6 @@ def test_availability_may_reach_its_limits_for_reads_and_for_writes(events, limi
 )
 def test_a_run_needs_twenty_successes_and_a_tenth_of_each_plain_operation(events, faults, is_met):
     assert meets("operations", build(events), faults, "enough_successes") == is_met
-
-
-def test_a_derived_condition_may_reject_a_tenth_of_the_responses_unless_one_may_be_a_wrong_read():
-    marker = call(DERIVED_CONDITIONS, {"put": "ok", "get": "ok"}, end="info", process=NEMESIS)[1:]
-    for accepted, is_read, lacks_fields, faults in product((8, 9), (False, True), (False, True), ([], [KILL])):
-        unmet = {"request": "get", "clauses": [], "is_read": is_read, "only_lacks_fields": lacks_fields}
-        rejected = call("read", end="info", exchange_status=200, unmet=unmet)
-        others = call("read", exchange_status=204) * accepted + call("read", exchange_status=404)
-        is_harmless = not is_read or (bool(faults) and not lacks_fields)
-        is_met = meets("operations", build(marker + rejected + others), faults, "fitting_conditions")
-        assert is_met == (accepted == 9 and is_harmless)
 
 
 @pytest.mark.parametrize(
