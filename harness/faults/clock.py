@@ -305,7 +305,7 @@ CLOCK_SKEW: Final = _clock_fault(
     make=Jump,
     noun="clock skew",
     real_event="NTP or an operator sets the clock.",
-    differs="Only the server's processes see it. File timestamps and kernel timers are unaffected.",
+    differs="Only the server's processes see it. File timestamps, the boot time and kernel timers are unaffected.",
 )
 CLOCK_DRIFT: Final = _clock_fault(
     "make wall clocks run fast or slow",
