@@ -27,6 +27,7 @@ COMMANDS = {
     "reports/page.py": "1000",
     "runs/docker_environment.py": "--nodes 3 --runs 1",
     "runs/interpreter.py": "--ops 500 --workers 2 --runs 1",
+    "runs/long_run.py": "--operations 2000 --faults 6",
     "runs/store_against_etcd.py": "--clients 1 --seconds 0.5 --runs 1",
     "runs/store_catch_up.py": "--entries 200 --runs 1",
 }
