@@ -47,7 +47,8 @@ from splitbrain.reports.counterexample.sources import LogEvent
 from splitbrain.reports.counterexample.structure import LogLine
 from splitbrain.reports.text import LABEL_LIMIT, sanitize
 
-BYTES_MAX: Final = 64 << 20
+BYTES_MAX: Final = 256 << 20
+LINE_BYTES_MAX: Final = 64 << 20
 FILE_LINES_MAX: Final = 1_000_000
 TEXT_MAX: Final = 300
 LINES_MAX: Final = 20_000
@@ -67,6 +68,7 @@ _DATE: Final = re.compile(
 _MONTHS: Final = ("Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec")
 _DAY_FIRST: Final = re.compile(rf"\b(\d\d) ({'|'.join(_MONTHS)}) (\d{{4}})")
 """A date as Redis writes it: 30 Dec 2026."""
+_JSON_LINE: Final = msgspec.json.Decoder(dict[str, Any])
 MESSAGE_FIELDS: Final = ("msg", "message", "@message", "MESSAGE")
 TIME_FIELDS: Final = ("ts", "time", "timestamp", "@timestamp", "t")
 COMMON_EVENTS: Final = {
@@ -111,6 +113,13 @@ class TimedLogLine:
     kind: str
 
 
+class LogFile(NamedTuple):
+    """A node's log. `stamps_ns` has the uncorrected time of each line that is not empty; None if it has none."""
+
+    path: Path
+    stamps_ns: list[int | None]
+
+
 class _RawLine(NamedTuple):
     """A line as it is in the file. `message` is the line without leading seconds and the node's name."""
 
@@ -152,27 +161,40 @@ def read_origin(log: Path) -> Origin | None:
     return origin
 
 
+def index_logs(directory: Path, origin: Origin | None) -> list[LogFile]:
+    """Find the logs and parse their timestamps. The run directory may be someone else's, so no link is followed.
+
+    Args:
+        directory: Holds a directory of logs for each node.
+        origin: If None, the logs cannot be placed beside the history, so no line has a time.
+    """
+    if not directory.is_dir() or directory.is_symlink():
+        return []
+    logs = []
+    for path in sorted(directory.glob("*/*")):
+        if path.is_symlink() or path.parent.is_symlink() or not path.is_file() or path.suffix == ".pcap":
+            continue
+        stamps_ns = [None if origin is None else _parse_time_ns(line.text, origin) for line in _read_file(path)]
+        logs.append(LogFile(path, stamps_ns))
+    return logs
+
+
 def read_events(
-    directory: Path,
+    logs: Iterable[LogFile],
     patterns: Mapping[str, str],
-    origin: Origin | None,
     errors: Container[tuple[str, int]] = (),
     clocks: NodeClocks = NO_SKEW,
 ) -> list[LogEvent]:
     """Return the events in the logs of all nodes, by time.
 
     Args:
-        directory: Holds a directory of logs for each node.
         patterns: A regular expression for each event type.
-        origin: If None, the logs cannot be placed beside the history, so nothing is read.
         errors: The (file, line number) of lines that are errors whatever the patterns say.
         clocks: Corrects the timestamps.
     """
-    if origin is None:
-        return []
     compiled = {kind: re.compile(pattern) for kind, pattern in patterns.items()}
     events: list[LogEvent] = []
-    for line, time in _scan_logs(directory, origin, clocks):
+    for line, time in _scan_logs(logs, clocks):
         if time is None:
             continue
         matches = [(kind, match) for kind, pattern in compiled.items() if (match := pattern.search(line.message))]
@@ -213,29 +235,33 @@ def find_seen_leaders(fault_events: Iterable[Op]) -> list[LogEvent]:
 
 
 def read_lines(
-    directory: Path, events: Iterable[LogEvent], origin: Origin | None, about_ns: int, clocks: NodeClocks = NO_SKEW
+    logs: Iterable[LogFile], events: Iterable[LogEvent], about_ns: int, clocks: NodeClocks = NO_SKEW
 ) -> list[TimedLogLine]:
     """Return the LINES_MAX log lines nearest to `about_ns`, by time, and mark the lines of `events`.
 
     A line without a time gets that of the line before it, as in a stack trace. Those that have none before them are
-    UNTIMED. `directory`, `origin` and `clocks` are as for `read_events`.
+    UNTIMED. `clocks` corrects the timestamps.
     """
     kinds = {}
     for event in events:
         if event.log is not None:
             kinds[event.log.file, event.log.line] = "error" if event.kind == "error" else "event"
-    lines = []
     untimed: dict[str, deque[_RawLine]] = defaultdict(lambda: deque(maxlen=UNTIMED_LINES_MAX))
-    last_times = {}  # by file
-    for line, own_time in _scan_logs(directory, origin, clocks):
-        if own_time is not None:
-            last_times[line.file] = own_time
-        if time := last_times.get(line.file):
-            kind = kinds.get((line.file, line.number), "")
-            lines.append(TimedLogLine(time_ns=time.time_ns, log=line.to_log_line(line.message, time), kind=kind))
-        else:
-            untimed[line.file].append(line)
-    shown = heapq.nsmallest(LINES_MAX, lines, key=lambda line: abs(line.time_ns - about_ns))
+
+    def scan_timed_lines() -> Iterator[tuple[_RawLine, CorrectedTime]]:
+        last_times = {}  # by file
+        for line, own_time in _scan_logs(logs, clocks):
+            if own_time is not None:
+                last_times[line.file] = own_time
+            if time := last_times.get(line.file):
+                yield line, time
+            else:
+                untimed[line.file].append(line)
+
+    shown = []
+    for line, time in heapq.nsmallest(LINES_MAX, scan_timed_lines(), key=lambda pair: abs(pair[1].time_ns - about_ns)):
+        kind = kinds.get((line.file, line.number), "")
+        shown.append(TimedLogLine(time_ns=time.time_ns, log=line.to_log_line(line.message, time), kind=kind))
     for line in islice(chain.from_iterable(untimed.values()), LINES_MAX):
         log = LogLine(
             node=line.node, file=line.file, line=line.number, text=sanitize(line.text, TEXT_MAX), is_time_ambiguous=True
@@ -244,35 +270,29 @@ def read_lines(
     return sorted(shown, key=lambda line: line.time_ns)
 
 
-def _scan_logs(
-    directory: Path, origin: Origin | None, clocks: NodeClocks
-) -> Iterator[tuple[_RawLine, CorrectedTime | None]]:
-    """Yield every log line with its time, if any. The run directory may be someone else's, so no link is followed."""
-    if not directory.is_dir() or directory.is_symlink():
-        return
-    for path in sorted(directory.glob("*/*")):
-        check_deadline()
-        if path.is_symlink() or path.parent.is_symlink() or not path.is_file() or path.suffix == ".pcap":
-            continue
-        lines = [line for line in _read_file(path) if line.text]
-        stamps_ns = [None if origin is None else _parse_time_ns(line.text, origin) for line in lines]
+def _scan_logs(logs: Iterable[LogFile], clocks: NodeClocks) -> Iterator[tuple[_RawLine, CorrectedTime | None]]:
+    """Yield every log line with its time, if any."""
+    for path, stamps_ns in logs:
         times = iter(clocks.correct(path.parent.name, [stamp_ns for stamp_ns in stamps_ns if stamp_ns is not None]))
-        for line, stamp_ns in zip(lines, stamps_ns, strict=True):
+        for line, stamp_ns in zip(_read_file(path), stamps_ns, strict=False):  # the file may have grown
             yield line, None if stamp_ns is None else next(times)
 
 
 def _read_file(path: Path) -> Iterator[_RawLine]:
+    """Yield the lines that are not empty."""
+    check_deadline()
     node = path.parent.name
     file = f"{node}/{path.name}"
     size = 0
     with path.open("rb") as log:
-        for number, raw in enumerate(iter(lambda: log.readline(BYTES_MAX + 1), b""), 1):
+        for number, raw in enumerate(iter(lambda: log.readline(LINE_BYTES_MAX + 1), b""), 1):
             size += len(raw)
-            if size > BYTES_MAX or number > FILE_LINES_MAX:
+            if size > BYTES_MAX or len(raw) > LINE_BYTES_MAX or number > FILE_LINES_MAX:
                 break
             text = raw.decode("utf-8", "replace").rstrip("\r\n")
-            message = _SECONDS.sub("", text, count=1).removeprefix(f"{node} ")
-            yield _RawLine(node, file, number, text, message)
+            if text:
+                message = _SECONDS.sub("", text, count=1).removeprefix(f"{node} ")
+                yield _RawLine(node, file, number, text, message)
 
 
 def _parse_fields(line: str) -> dict[str, Any]:
@@ -280,7 +300,7 @@ def _parse_fields(line: str) -> dict[str, Any]:
     if not line.startswith("{"):
         return {}
     try:
-        return msgspec.json.decode(line, type=dict[str, Any])
+        return _JSON_LINE.decode(line)
     except (msgspec.MsgspecError, RecursionError):
         return {}
 

@@ -7,6 +7,8 @@ the first fault, when followers appear to serve requests.
 
 from __future__ import annotations
 
+from bisect import bisect_right, insort
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Final
@@ -42,7 +44,10 @@ def backdate_takeovers(events: Sequence[LogEvent], history: History) -> list[Log
     if not elections or any(_find_follower_responses(elections, history)):
         return list(events)
     faults = fault_windows(history.fault_events)
-    successes = [op for op in history.events if op.type == "ok" and op.process != NEMESIS]
+    responses_ns: dict[str | None, list[int]] = defaultdict(list)  # by node, in order
+    for op in history.events:
+        if op.type == "ok" and op.process != NEMESIS:
+            insort(responses_ns[op.node], op.time or 0)
     moved = {}
     predecessors: dict[int, LogEvent] = {}  # by shard
     for election in elections:
@@ -54,10 +59,10 @@ def backdate_takeovers(events: Sequence[LogEvent], history: History) -> list[Log
         hits_ns = [hit_ns for hit_ns in hits_ns if predecessor.time_ns < hit_ns < election.time_ns]
         if not hits_ns:
             continue
-        responses_ns = [op.time or 0 for op in successes if op.node == election.node]
-        first_ns = min((time_ns for time_ns in responses_ns if time_ns > hits_ns[-1]), default=None)
-        if first_ns is not None and first_ns <= election.time_ns:
-            moved[election] = replace(election, time_ns=first_ns - BEFORE_RESPONSE_NS)
+        own_ns = responses_ns[election.node]
+        first = bisect_right(own_ns, hits_ns[-1])
+        if first < len(own_ns) and own_ns[first] <= election.time_ns:
+            moved[election] = replace(election, time_ns=own_ns[first] - BEFORE_RESPONSE_NS)
     return sorted((moved.get(event, event) for event in events), key=lambda event: event.time_ns)
 
 

@@ -17,12 +17,14 @@ All times are nanoseconds since the start of the history.
 from __future__ import annotations
 
 import math
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from operator import attrgetter
 from typing import Final, NamedTuple
 
 from splitbrain.base.deadline import check_deadline
+from splitbrain.base.memory import gc_paused
 from splitbrain.history import History
 from splitbrain.history.clock_readings import ClockReadings, list_clock_readings
 from splitbrain.history.faults import FaultWindow, fault_windows
@@ -32,6 +34,7 @@ TOLERANCE_NS: Final = 10 * MILLISECOND_NS
 """The error of a measured offset, and how far the lines of a server's threads may be out of order."""
 FROZEN_RATE: Final = 0.25
 """A clock that seems to run slower than this stands still. Drift goes no lower than 0.5."""
+_get_latest_ns: Final = attrgetter("latest_ns")
 
 
 class CorrectedTime(NamedTuple):
@@ -62,16 +65,26 @@ class _Period:
     rate: float = 1.0
     is_estimate: bool = False
 
+    def bound_stamps_ns(self) -> tuple[float, float]:
+        """Return a lower and an upper bound of the timestamps for which `find_candidate` succeeds."""
+        margin_ns = 2 * TOLERANCE_NS  # more than enough for rounding errors
+        if self.offset_ns is None:
+            return -math.inf, math.inf
+        if self.rate == 0:
+            return self.start_ns - margin_ns, self.offset_ns + margin_ns
+        first_ns = min(self.start_ns, self.stop_ns) - margin_ns  # overlapping faults leave a period that ends first
+        return self.offset_ns + self.rate * first_ns, self.offset_ns + self.rate * (self.stop_ns + margin_ns)
+
     def find_candidate(self, stamp_ns: int) -> _Candidate | None:
         """Return when the clock showed this timestamp; None if it never did in this period."""
-        whole = _Candidate(self.start_ns, self.stop_ns)
         if self.offset_ns is None:
-            return whole
+            return _Candidate(self.start_ns, self.stop_ns)
         if self.rate == 0:
             # The clock was stopped during the injection, at `offset_ns` or earlier.
-            return whole if self.start_ns - TOLERANCE_NS <= stamp_ns <= self.offset_ns + TOLERANCE_NS else None
+            was_shown = self.start_ns - TOLERANCE_NS <= stamp_ns <= self.offset_ns + TOLERANCE_NS
+            return _Candidate(self.start_ns, self.stop_ns) if was_shown else None
         time_ns = (stamp_ns - self.offset_ns) / self.rate
-        if abs(whole.clamp(time_ns) - time_ns) > TOLERANCE_NS:
+        if not min(self.start_ns, self.stop_ns) - TOLERANCE_NS <= time_ns <= self.stop_ns + TOLERANCE_NS:
             return None
         return _Candidate(time_ns, time_ns, self.is_estimate)
 
@@ -92,15 +105,12 @@ class NodeClocks:
         """Add the times of further events."""
         return replace(self, anchors_ns=sorted([*self.anchors_ns, *times_ns]))
 
+    @gc_paused()
     def correct(self, node: str, stamps_ns: Sequence[int]) -> list[CorrectedTime]:
         """Return the true time for each timestamp of one log file. They must be in the order of the file."""
         if node not in self.periods:
             return [CorrectedTime(stamp_ns) for stamp_ns in stamps_ns]
-        lines = []
-        for stamp_ns in stamps_ns:
-            check_deadline()
-            candidates = (period.find_candidate(stamp_ns) for period in self.periods[node])
-            lines.append([candidate for candidate in candidates if candidate is not None])
+        lines = _list_candidates(self.periods[node], stamps_ns)
         _rule_out_by_order(lines)
 
         times = []
@@ -108,6 +118,10 @@ class NodeClocks:
         for stamp_ns, remaining in zip(stamps_ns, lines, strict=True):
             if not remaining:  # a coarse timestamp, or one of a process that the fault did not reach
                 times.append(CorrectedTime(stamp_ns, is_ambiguous=True))
+                continue
+            if _is_settled(remaining):
+                previous_ns = remaining[0].earliest_ns
+                times.append(CorrectedTime(round(previous_ns), remaining[0].is_estimate))
                 continue
             spread_ns = max(each.latest_ns for each in remaining) - min(each.earliest_ns for each in remaining)
             previous_ns = self._choose_likeliest(_keep_between(remaining, previous_ns, math.inf), stamp_ns)
@@ -184,23 +198,44 @@ def _list_skewed_periods(fault: FaultWindow, measured: Sequence[ClockReadings], 
     yield replace(period, offset_ns=shown_ns - rate * injection.end_ns, rate=rate, is_estimate=True)
 
 
+def _list_candidates(periods: Sequence[_Period], stamps_ns: Sequence[int]) -> list[list[_Candidate]]:
+    """List the candidates of each line. Each period is tried only on the timestamps that it may have shown."""
+    lines: list[list[_Candidate]] = [[] for _ in stamps_ns]
+    positions = sorted(range(len(stamps_ns)), key=stamps_ns.__getitem__)
+    sorted_ns = sorted(stamps_ns)
+    for period in periods:
+        lowest_ns, highest_ns = period.bound_stamps_ns()
+        for position in positions[bisect_left(sorted_ns, lowest_ns) : bisect_right(sorted_ns, highest_ns)]:
+            check_deadline()
+            if candidate := period.find_candidate(stamps_ns[position]):
+                lines[position].append(candidate)
+    return lines
+
+
+def _is_settled(candidates: Sequence[_Candidate]) -> bool:
+    """Whether only a single instant remains, as for most lines."""
+    return len(candidates) == 1 and candidates[0].earliest_ns == candidates[0].latest_ns
+
+
 def _rule_out_by_order(lines: list[list[_Candidate]]) -> None:
     """Remove the candidates of each line that lie before all of the previous line, or after all of the next."""
     placed = [candidates for candidates in lines if candidates]
     earliest_ns = -math.inf
     for candidates in placed:
         candidates[:] = _keep_between(candidates, earliest_ns, math.inf)
-        earliest_ns = min(candidate.earliest_ns for candidate in candidates)
+        earliest_ns = min(candidates).earliest_ns
     latest_ns = math.inf
     for candidates in reversed(placed):
         candidates[:] = _keep_between(candidates, -math.inf, latest_ns)
-        latest_ns = max(candidate.latest_ns for candidate in candidates)
+        latest_ns = max(map(_get_latest_ns, candidates))
 
 
 def _keep_between(candidates: list[_Candidate], earliest_ns: float, latest_ns: float) -> list[_Candidate]:
     """Narrow the candidates to an interval. If none fits, the file is out of order here, and all stay."""
+    if _is_settled(candidates):
+        return candidates
     kept = [
-        candidate._replace(earliest_ns=candidate.clamp(earliest_ns), latest_ns=candidate.clamp(latest_ns))
+        _Candidate(candidate.clamp(earliest_ns), candidate.clamp(latest_ns), candidate.is_estimate)
         for candidate in candidates
         if candidate.latest_ns >= earliest_ns - TOLERANCE_NS and candidate.earliest_ns <= latest_ns + TOLERANCE_NS
     ]

@@ -18,9 +18,11 @@ from splitbrain.history.servers import read_servers
 from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.reports.counterexample.logs import (
     COMMON_EVENTS,
+    LogFile,
     Origin,
     TimedLogLine,
     find_seen_leaders,
+    index_logs,
     read_events,
     read_lines,
     read_origin,
@@ -56,20 +58,20 @@ class RunContents(NamedTuple):
     Attributes:
         sources: The input of the counterexample.
         history_error: Why there is no history; "" if there is one.
-        logs_directory: Holds a directory of logs for each node.
+        logs: The log files of all nodes.
         origin: The clock readings at the start of the history; None if they are unknown.
         clocks: Corrects the timestamps in the logs.
     """
 
     sources: CounterexampleSources
     history_error: str
-    logs_directory: Path
+    logs: list[LogFile]
     origin: Origin | None
     clocks: NodeClocks
 
     def read_log_lines(self, about_ns: int) -> list[TimedLogLine]:
         """Return the servers' log lines by time. If there are too many, keep those nearest to `about_ns`."""
-        return read_lines(self.logs_directory, self.sources.events, self.origin, about_ns, self.clocks)
+        return read_lines(self.logs, self.sources.events, about_ns, self.clocks)
 
 
 def read_run_contents(
@@ -90,8 +92,8 @@ def read_run_contents(
     # The simulation stamps logs with its global clock, which no fault changes.
     if history is not None and origin is not None and not environment.is_simulated:
         clocks = read_node_clocks(history, origin.collected_ns)
-    logs_directory = run.path / "nodes"
-    read_with = partial(read_events, logs_directory, patterns or COMMON_EVENTS, origin, _find_error_lines(result))
+    logs = index_logs(run.path / "nodes", origin)
+    read_with = partial(read_events, logs, patterns or COMMON_EVENTS, _find_error_lines(result))
     events = read_with(clocks)
     if any(event.is_time_ambiguous for event in events):  # the other events help to place these
         clocks = clocks.with_anchors(event.time_ns for event in events if not event.is_time_ambiguous)
@@ -115,9 +117,7 @@ def read_run_contents(
         needed_faults=experiments.faults,
         slow_stops=() if servers is None else servers.find_overruns("stop"),
     )
-    return RunContents(
-        sources=sources, history_error=history_error, logs_directory=logs_directory, origin=origin, clocks=clocks
-    )
+    return RunContents(sources=sources, history_error=history_error, logs=logs, origin=origin, clocks=clocks)
 
 
 def _confirms_failovers(logged: list[LogEvent], seen: list[LogEvent]) -> bool:

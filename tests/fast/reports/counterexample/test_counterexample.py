@@ -29,7 +29,7 @@ from splitbrain.plan import Plan
 from splitbrain.reports.counterexample import Counterexample, CounterexampleSources, build_counterexample
 from splitbrain.reports.counterexample.calls import read_call
 from splitbrain.reports.counterexample.groups import group_anomalies, with_counterexample
-from splitbrain.reports.counterexample.logs import Origin, read_events, read_origin
+from splitbrain.reports.counterexample.logs import Origin, index_logs, read_events, read_origin
 from splitbrain.reports.counterexample.nodes import build_node_rows
 from splitbrain.reports.counterexample.picture import draw_run
 from splitbrain.reports.counterexample.sources import LogEvent
@@ -310,7 +310,7 @@ ORIGIN = Origin(clock_ns=2 * SECOND, wall_ns=1_700_000_000 * SECOND)
 def test_the_time_of_a_log_line_is_converted_to_the_clock_of_the_history(line: str, tmp_path: Path) -> None:
     (tmp_path / "n1").mkdir()
     (tmp_path / "n1" / "server.log").write_text(f"3.0 started\nno time\n{line}\n")
-    [event] = read_events(tmp_path, EVENTS, ORIGIN)
+    [event] = read_events(index_logs(tmp_path, ORIGIN), EVENTS)
     assert event.time_ns == 1_500_000_000
     assert event.node == "n1"
     assert event.kind == "elected"
@@ -331,7 +331,7 @@ def test_the_time_of_a_log_line_is_converted_to_the_clock_of_the_history(line: s
 def test_calendar_timestamps_are_parsed(stamp: str, tmp_path: Path) -> None:
     (tmp_path / "n1").mkdir()
     (tmp_path / "n1" / "etcd.log").write_text(f'{stamp} "became leader at term 5"\n')
-    [event] = read_events(tmp_path, {"elected": r"became leader at term (?P<generation>\d+)"}, ORIGIN)
+    [event] = read_events(index_logs(tmp_path, ORIGIN), {"elected": r"became leader at term (?P<generation>\d+)"})
     assert (event.time_ns, event.generation) == (1_500_000_000, 5)
 
 
@@ -339,7 +339,7 @@ def test_a_line_with_a_date_keeps_its_decimal_numbers(tmp_path: Path) -> None:
     line = "2023-11-14T22:13:21.500Z became leader after 1.5 s"
     (tmp_path / "n1").mkdir()
     (tmp_path / "n1" / "etcd.log").write_text(f"{line}\n")
-    [event] = read_events(tmp_path, {"elected": "became leader"}, ORIGIN)
+    [event] = read_events(index_logs(tmp_path, ORIGIN), {"elected": "became leader"})
     assert event.log.text == line
 
 
@@ -347,7 +347,7 @@ def test_a_number_of_thousands_of_digits_is_neither_a_time_nor_a_generation(tmp_
     digits = "9" * 5000
     (tmp_path / "n1").mkdir()
     (tmp_path / "n1" / "etcd.log").write_text(f"{digits}.5 leader 1\n3.5 leader {digits}\n")
-    [event] = read_events(tmp_path, {"elected": r"leader (?P<generation>\d+)"}, ORIGIN)
+    [event] = read_events(index_logs(tmp_path, ORIGIN), {"elected": r"leader (?P<generation>\d+)"})
     assert (event.log.line, event.generation) == (2, 0)
 
 
@@ -355,7 +355,7 @@ def test_a_number_of_thousands_of_digits_is_neither_a_time_nor_a_generation(tmp_
 def test_a_number_or_a_date_far_from_the_run_is_not_the_time_of_a_line(stamp: str, tmp_path: Path) -> None:
     (tmp_path / "n1").mkdir()
     (tmp_path / "n1" / "etcd.log").write_text(f"{stamp} became leader\n")
-    assert read_events(tmp_path, {"elected": "became leader"}, ORIGIN) == []
+    assert read_events(index_logs(tmp_path, ORIGIN), {"elected": "became leader"}) == []
 
 
 def test_symbolic_links_are_not_read(tmp_path: Path) -> None:
@@ -365,8 +365,8 @@ def test_symbolic_links_are_not_read(tmp_path: Path) -> None:
         (tmp_path / "nodes" / node).mkdir(parents=True)
     (tmp_path / "nodes" / "n1" / "server.log").symlink_to(tmp_path / "secret")
     (tmp_path / "nodes" / "n2" / "server.log").write_text(line)
-    assert [event.node for event in read_events(tmp_path / "nodes", EVENTS, ORIGIN)] == ["n2"]
-    assert read_events(tmp_path / "nodes", EVENTS, None) == []
+    assert [event.node for event in read_events(index_logs(tmp_path / "nodes", ORIGIN), EVENTS)] == ["n2"]
+    assert read_events(index_logs(tmp_path / "nodes", None), EVENTS) == []
 
 
 def test_the_origin_is_what_the_run_logged_when_its_history_began(tmp_path: Path) -> None:

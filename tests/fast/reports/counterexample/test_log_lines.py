@@ -2,7 +2,7 @@
 
 from datetime import UTC, datetime
 
-from splitbrain.reports.counterexample.logs import UNTIMED, Origin, read_lines
+from splitbrain.reports.counterexample.logs import UNTIMED, Origin, index_logs, read_lines
 
 ORIGIN = Origin(clock_ns=0, wall_ns=int(datetime(2026, 12, 30, 13, tzinfo=UTC).timestamp()) * 10**9)
 
@@ -10,7 +10,7 @@ ORIGIN = Origin(clock_ns=0, wall_ns=int(datetime(2026, 12, 30, 13, tzinfo=UTC).t
 def read(tmp_path, text, origin=ORIGIN):
     (tmp_path / "n1").mkdir()
     (tmp_path / "n1/server.log").write_text(text)
-    return [(line.time_ns / 1e9, line.kind) for line in read_lines(tmp_path, [], origin, about_ns=0)]
+    return [(line.time_ns / 1e9, line.kind) for line in read_lines(index_logs(tmp_path, origin), [], about_ns=0)]
 
 
 def test_a_line_without_a_time_gets_that_of_the_line_before(tmp_path):

@@ -16,7 +16,7 @@ from splitbrain.harness.analysis.suites import suite_of
 from splitbrain.history import Header, History
 from splitbrain.history.op import LEADER_SEEN, NEMESIS, Op
 from splitbrain.reports.counterexample import CounterexampleSources, build_counterexample
-from splitbrain.reports.counterexample.logs import COMMON_EVENTS, Origin, find_seen_leaders, read_events
+from splitbrain.reports.counterexample.logs import COMMON_EVENTS, Origin, find_seen_leaders, index_logs, read_events
 from splitbrain.reports.counterexample.nodes import build_node_rows
 from splitbrain.reports.counterexample.picture import draw_counterexample
 from splitbrain.reports.counterexample.sources import LogEvent
@@ -315,7 +315,7 @@ def test_a_json_line_gives_its_time_and_its_message(stamp: object, tmp_path: Pat
     lines = [{"ts": stamp, "msg": "a1 elected leader b2"}, {"level": "info", "ts": stamp, "msg": "a1 became leader"}]
     (tmp_path / "n1").mkdir()
     (tmp_path / "n1" / "server.log").write_text("".join(f"{json.dumps(line)}\n" for line in lines))
-    [event] = read_events(tmp_path, COMMON_EVENTS, Origin(clock_ns=0, wall_ns=1_700_000_000 * SECOND))
+    [event] = read_events(index_logs(tmp_path, Origin(clock_ns=0, wall_ns=1_700_000_000 * SECOND)), COMMON_EVENTS)
     assert event.log is not None
     assert event.kind == "elected"
     assert round(event.time_ns / MS) == 1500
