@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from splitbrain.harness.health import outages
-from splitbrain.history.faults import fault_windows
+from splitbrain.history.faults import FaultWindow, fault_windows
 from splitbrain.history.functions import ACCESSES, Access
 from splitbrain.history.op import Op
 from splitbrain.history.servers import Series
-from splitbrain.history.upgrades import find_upgrades
+from splitbrain.history.upgrades import NodeUpgrade, find_upgrades
 
 
 class HealedPeriod(NamedTuple):
@@ -30,8 +30,13 @@ class HealedPeriod(NamedTuple):
 
 def list_healed_periods(fault_events: Sequence[Op]) -> list[HealedPeriod]:
     """List the periods in order; [] if nothing has disturbed the cluster. The upgrade of a node counts as a fault."""
-    intervals = [(fault.start_ns, fault.stop_ns or math.inf, fault.id) for fault in fault_windows(fault_events)]
-    for upgrade in find_upgrades(fault_events).values():
+    return find_periods_between(fault_windows(fault_events), find_upgrades(fault_events).values())
+
+
+def find_periods_between(faults: Iterable[FaultWindow], upgrades: Iterable[NodeUpgrade]) -> list[HealedPeriod]:
+    """List the periods between these faults and upgrades, and the one after them."""
+    intervals = [(fault.start_ns, fault.stop_ns or math.inf, fault.id) for fault in faults]
+    for upgrade in upgrades:
         if upgrade.stopping_ns is not None:
             intervals.append((upgrade.stopping_ns, upgrade.started_ns or math.inf, f"the upgrade of {upgrade.node}"))
     periods: list[HealedPeriod] = []

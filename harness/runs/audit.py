@@ -51,7 +51,7 @@ from splitbrain.harness.runs.replicas import (
 )
 from splitbrain.harness.runs.unrecorded import UnrecordedClients
 from splitbrain.history.audits import Audit, AuditState, Difference
-from splitbrain.history.faults import FaultWindow, fault_windows
+from splitbrain.history.faults import FaultWindow, WindowBuilder
 from splitbrain.history.op import AUDITING, NEMESIS, Op
 from splitbrain.history.recorder import Recorder
 from splitbrain.history.servers import find_unready, to_event
@@ -168,6 +168,7 @@ class Auditor:
         self._recorder = recorder
         self._timeouts = AuditTimeouts.of(system.lifecycle, applies_in_order=system.applies_in_order)
         self._clients = clients
+        self._faults = WindowBuilder()
         self._fault_events: list[Op] = []
         self._diverged_s: dict[Hashable, float] = {}  # for how long each difference has been seen
         self._diverged: Mapping[Hashable, Difference] = {}
@@ -258,6 +259,7 @@ class Auditor:
             self._changes.on_event(event)
             return
         self._fault_events.append(event)
+        self._faults.add(event)
         if event.starts and event.type == "invoke":
             self._wake_up.clear()
             if self._auditing is not None:
@@ -268,7 +270,7 @@ class Auditor:
                 self._wake_up.set()
 
     def _list_faults(self) -> list[FaultWindow]:
-        return fault_windows(self._fault_events)
+        return list(self._faults.windows.values())
 
     async def _audit_whenever_woken(self, hold: Callable[[bool], None]) -> None:
         hold(True)

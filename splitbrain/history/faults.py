@@ -168,7 +168,7 @@ class FaultWindow:
 
 def fault_windows(events: Iterable[Op], kinds: Mapping[str, FaultFacts] = NO_KINDS) -> list[FaultWindow]:
     """Return the windows of a history, in order of injection. `kinds` is its `Header.fault_kinds`."""
-    builder = _WindowBuilder()
+    builder = WindowBuilder()
     for op in events:
         if op.process == NEMESIS and isinstance(op.f, str):
             builder.add(op)
@@ -177,7 +177,7 @@ def fault_windows(events: Iterable[Op], kinds: Mapping[str, FaultFacts] = NO_KIN
     return [replace(window, stored_facts=kinds.get(window.kind)) for window in builder.windows.values()]
 
 
-class _WindowBuilder:
+class WindowBuilder:
     """Opens and closes windows as it follows the events of the nemesis."""
 
     def __init__(self) -> None:
@@ -187,6 +187,7 @@ class _WindowBuilder:
         self._invocations: dict[str, Op] = {}  # the pending ones, by function
 
     def add(self, op: Op) -> None:
+        """Follow the next event of the nemesis."""
         if op.f == LEADER_SEEN and _read_fields(op).get("node") is None:
             # No node stands out, so the roles of earlier faults came from a wrong guess.
             self.windows = {number: replace(window, roles=(), phase="") for number, window in self.windows.items()}

@@ -58,6 +58,7 @@ NO_SUCCESSOR: Final = "no_successor"
 """A field of the operation that heals a fault with `wait_s`: true if no successor came, though it had time to."""
 
 Stage = Literal["waiting", "starting", "in force", "stopping", "over", "given up"]
+_INJECTED: Final[tuple[Stage, ...]] = ("in force", "stopping", "over")
 
 
 class FaultState(msgspec.Struct, frozen=True, kw_only=True):
@@ -243,26 +244,30 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
     def _plan_next(self) -> FaultScript:
         """Find the next start and the next stop. Only an event changes them, and `op` is called far more often."""
         active_kinds = self._find_kinds(("starting", "in force", "stopping"))
+        injected_kinds = self._find_kinds(_INJECTED)
         starts = []
         stops = []
         for index, state in self.states.items():
             if state.stage == "waiting" and not self._is_blocked(index, active_kinds):
                 start_ns = self._find_start_ns(index)
-                if start_ns is not None and not self._is_too_late(index, max(start_ns, state.not_before_ns)):
-                    starts.append(Due(max(start_ns, state.not_before_ns), index))
+                if start_ns is None:
+                    continue
+                start_ns = max(start_ns, state.not_before_ns)
+                if not self._is_too_late(index, start_ns, injected_kinds):
+                    starts.append(Due(start_ns, index))
             elif state.stage == "in force":
                 stop_ns = self._find_stop_ns(index)
                 if stop_ns is not None:
                     stops.append(Due(max(stop_ns, state.not_before_ns), index))
         return replace(self, next_start=min(starts, default=None), next_stop=min(stops, default=None))
 
-    def _is_too_late(self, index: int, start_ns: int) -> bool:
+    def _is_too_late(self, index: int, start_ns: int, injected_kinds: set[str]) -> bool:
         """Whether a sampled fault could not be verified before the end. The first of its type is tried anyway."""
         fault = self.faults[index]
         if not self.awaits_ready:
             return False
         if not fault.scenario:
-            return self._was_injected(fault.kind) and start_ns > self.end_ns - VERIFICATION_NS
+            return fault.kind in injected_kinds and start_ns > self.end_ns - VERIFICATION_NS
         if index != self.scenario[0] or self._is_first_failover(self.scenario):
             return False
         # An election that the final heal interrupts shows little, and delays the recovery.
@@ -531,7 +536,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         return is_crash_point or state.rejections >= round(self.elect_s * SECOND_NS / RETRY_NS)
 
     def _was_injected(self, kind: str) -> bool:
-        return kind in self._find_kinds(("in force", "stopping", "over"))
+        return kind in self._find_kinds(_INJECTED)
 
     def _advance_scenario(self, index: int, now_ns: int) -> FaultScript:
         """Learn from a start or stop in the current scenario. If that is over now, begin the next."""

@@ -17,16 +17,18 @@ from itertools import count, takewhile
 from typing import Final, NamedTuple
 
 from splitbrain.harness.health import outages
-from splitbrain.harness.health.recovery_times import list_healed_periods
+from splitbrain.harness.health.recovery_times import find_periods_between
 from splitbrain.harness.health.traffic import Attempt, Traffic, collect_traffic, group_by_key
 from splitbrain.harness.runs.background import run_in_background
 from splitbrain.harness.runs.controls import Controls
 from splitbrain.harness.runs.monitors.monitor import Monitor
 from splitbrain.harness.runs.probe_loop import InconclusiveProbeError, Probe
 from splitbrain.harness.runs.prober import CONDITIONAL, REJECTIONS_MIN, Prober, is_conditional
+from splitbrain.history.faults import WindowBuilder
 from splitbrain.history.functions import ACCESSES, FUNCTIONS, UNDOS, Access, find_access
 from splitbrain.history.op import LEADER_SEEN, NEMESIS, Op
 from splitbrain.history.servers import CLUSTER, Series, to_event
+from splitbrain.history.upgrades import find_upgrades
 
 INTERVAL_S_MIN: Final = 0.1
 INTERVAL_S_MAX: Final = 0.25
@@ -46,6 +48,7 @@ class ServiceMonitor(Monitor):
         self.prober = Prober(run)
         self.interval_s = min(1.0, len(run.cluster.client_facing_nodes) / run.test.plan.rate)
         self._limit = run.test.system.lifecycle.recovery
+        self._faults = WindowBuilder()
         self._fault_events: list[Op] = []
         self._healed_s: float | None = None  # None before the first fault, and infinite during one
         self._invocations: dict[int | str, Op] = {}
@@ -87,9 +90,10 @@ class ServiceMonitor(Monitor):
     def _on_event(self, event: Op) -> None:
         if event.process == NEMESIS:
             self._fault_events.append(event)
+            self._faults.add(event)
             if event.f == LEADER_SEEN or (event.stops and event.type == "invoke"):
                 return
-            periods = list_healed_periods(self._fault_events)
+            periods = find_periods_between(self._faults.windows.values(), find_upgrades(self._fault_events).values())
             self._healed_s = periods[-1].start_s if periods else None
         elif event.type == "invoke":
             self._invocations[event.process] = event
