@@ -161,10 +161,13 @@ def _list_fault_evidence(
     for reading in list_clock_readings(history.fault_events):
         earlier_ms = offsets_ms.get((reading.fault, reading.node), 0.0)
         offsets_ms[reading.fault, reading.node] = max(earlier_ms, abs(reading.first_ms), abs(reading.last_ms))
+    times_by_fault: dict[str, list[FaultRecovery]] = {}
+    for each in recovery_times:
+        times_by_fault.setdefault(each.fault, []).append(each)
     evidence = []
     for index, fault in enumerate(faults):
         measured = measures[index] if measures else {}
-        own_times = [each for each in recovery_times if each.fault == fault.id]
+        own_times = times_by_fault.get(fault.id, [])
         fault_evidence = FaultEvidence(
             fault=fault.id,
             kind=fault.kind,

@@ -12,16 +12,12 @@ unless the user declared that only the leader serves reads.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from itertools import islice
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from msgspec.structs import replace
 
 from splitbrain.base.words import format_count
 from splitbrain.harness.health.activity import REPLICA_READS
-from splitbrain.history.final_responses import served_concurrently
-from splitbrain.history.functions import is_read_only
-from splitbrain.history.op import FINAL_READS
 from splitbrain.verdicts.anomalies import describe_count_limit, explain_unclear, sort_worst_first
 from splitbrain.verdicts.hierarchy import (
     OBJECTS,
@@ -150,7 +146,8 @@ def _build_row(name: str, verdict: Verdict, findings: Sequence[Finding], run: Re
         if run is not None and run.may_read_replicas and not obligations.on_other_node:
             detail = f"Not tested. No session was seen to move to another replica between {cause} and a read."
             return build("untested", detail, _advise_on_replicas(run).rstrip())
-    if verdict.obligations and run is not None and run.may_read_replicas and (nodes := _find_unread_replicas(run)):
+    # A session also changes nodes if followers forward its writes, while only the leader serves reads.
+    if verdict.obligations and run is not None and run.may_read_replicas and (nodes := run.unread_replicas):
         detail = f"Not tested. Every read at {', '.join(nodes)} failed, and only one node at a time served reads."
         return build("untested", detail, _advise_on_replicas(run).rstrip())
     if name in verdict.obligations and run is not None:
@@ -158,15 +155,6 @@ def _build_row(name: str, verdict: Verdict, findings: Sequence[Finding], run: Re
     if name == verdict.checker or name in verdict.guarantees or level_of(name):
         return build("valid", verdict.summary)
     return build("valid", f"Follows from {verdict.level or verdict.checker}.")
-
-
-def _find_unread_replicas(run: RecordedRun) -> list[str]:
-    """A session also changes nodes if followers forward its writes, while only the leader serves reads."""
-    events = islice(run.history.events, run.find_marker(FINAL_READS))
-    reads = [op for op in events if op.type != "invoke" and op.node and is_read_only(op)]
-    served = [op for op in reads if op.type == "ok"]
-    unread = {str(op.node) for op in reads}.difference(op.node for op in served)
-    return sorted(unread) if unread and not served_concurrently(served) else []
 
 
 def _describe_routing(name: str, run: RecordedRun | None) -> str:

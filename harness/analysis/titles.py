@@ -13,6 +13,7 @@ from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
 
+from splitbrain.base.memory import gc_paused
 from splitbrain.checkers.core.kinds import COMMON_KINDS
 from splitbrain.checkers.core.protocol import REGISTER_MODELS
 from splitbrain.checkers.durability.checker import Durability
@@ -47,9 +48,10 @@ class _Registers:
 
     Attributes:
         writes: The writes and compare-and-sets, in the order of their completions.
-        reads: The same for the reads of each key.
+        reads: The same for the reads of each write-once key.
     """
 
+    @gc_paused()
     def __init__(self, history: History) -> None:
         self.writes: list[_Success] = []
         self.reads: dict[Any, list[_Success]] = defaultdict(list)
@@ -58,8 +60,10 @@ class _Registers:
             if event.type == "invoke":
                 invocations[event.process] = event.index
             elif event.type == "ok" and isinstance(event.key, str):
-                successes = self.reads[event.key] if event.f == "read" else self.writes
-                successes.append(_Success(invocations[event.process], event))
+                if event.f != "read":
+                    self.writes.append(_Success(invocations[event.process], event))
+                elif is_write_once_key(event.key):
+                    self.reads[event.key].append(_Success(invocations[event.process], event))
 
     def list_writes(self, start_index: int, end_index: int) -> list[_Success]:
         """List the writes that began and ended between two events."""

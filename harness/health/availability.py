@@ -25,8 +25,10 @@ Simultaneous faults are measured independently.
 from __future__ import annotations
 
 import dataclasses
+from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
 from dataclasses import dataclass
+from operator import itemgetter
 from typing import Any, Final
 
 import numpy as np
@@ -198,10 +200,8 @@ class Availability:
 def _measure_success_shares(operations: Operations, windows: Sequence[FaultWindow]) -> dict[str, float]:
     succeeded = operations.status == OK
     measures = {"ok_share": int(np.count_nonzero(succeeded)) / len(operations)}
-    in_fault = np.zeros(len(operations), dtype=bool)
-    for window in windows:
-        stop_index = NEVER if window.stop_index is None else window.stop_index
-        in_fault |= (operations.invoke <= stop_index) & (operations.response >= window.start_index)
+    intervals = [(each.start_index, NEVER if each.stop_index is None else each.stop_index) for each in windows]
+    in_fault = operations.count_overlaps(operations.response, intervals) > 0
     if in_fault.any():
         measures["ok_share_in_faults"] = int(np.count_nonzero(succeeded & in_fault)) / int(np.count_nonzero(in_fault))
     return measures
@@ -260,19 +260,20 @@ def measure_faults(history: History, windows: Sequence[FaultWindow]) -> list[dic
 
 def _measure_busy_s(busy_periods: Sequence[tuple[int, int]], start_ns: int, stop_ns: float) -> float:
     """Measure for how many seconds clients were sending operations between two times."""
-    overlaps_ns = [min(stop_ns, end) - max(start_ns, start) for start, end in busy_periods]
+    first = bisect_right(busy_periods, start_ns, key=itemgetter(1))
+    last = bisect_left(busy_periods, stop_ns, key=itemgetter(0))
+    overlaps_ns = [min(stop_ns, end) - max(start_ns, start) for start, end in busy_periods[first:last]]
     return sum(overlap_ns for overlap_ns in overlaps_ns if overlap_ns > 0) / 1e9
 
 
 def _measure_longest_outage_s(unserved: Times, window: FaultWindow) -> float | None:
     """Measure the full length of the longest period without a success that overlaps a fault; None if none was tried."""
     starts_ns, ends_ns = unserved.T
-    overlaps = ends_ns > window.start_ns
-    if window.stop_ns is not None:
-        overlaps &= starts_ns < window.stop_ns
-    if not overlaps.any():
+    first = bisect_right(ends_ns, window.start_ns)
+    last = len(unserved) if window.stop_ns is None else bisect_left(starts_ns, window.stop_ns)
+    if first >= last:
         return None
-    return float(measure_lengths_s(unserved[overlaps]).max())
+    return float(measure_lengths_s(unserved[first:last]).max())
 
 
 def _measure_dip(successes_ns: Times, start_ns: int, stop_ns: int) -> float | None:

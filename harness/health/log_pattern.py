@@ -68,6 +68,11 @@ _CRASHES: Final = (
 )
 PATTERN: Final = f"(?-i:{'|'.join((*_DETECTORS, *_CRASHES))})"
 """Matches the reports of a crash that runtimes print, in the case in which they print them."""
+_KEYWORDS: Final = re.compile(
+    rb"DATA RACE|Sanitizer: |runtime error: |panic|Assertion `|Exception in thread |PANIC:|by signal |Aborted"
+    rb"|Segmentation fault|Bus error|Illegal instruction|Floating point|\(\): |corrupt|\*\*\* |Fatal glibc"
+)
+"""Every match of PATTERN must contain one of these. Searching for them first is over ten times as fast."""
 DETECTOR_REPORT: Final = re.compile("|".join(_DETECTORS).encode())
 CRASH_STATUSES: Final = CRASHED | {1, 2, 101, 255}
 """The exit statuses that follow a crash report: those of signals, and those of Java, Go, Rust and `exit(-1)`."""
@@ -302,11 +307,14 @@ def _check_line(directory: Path, anomaly: Anomaly) -> str:
 class _CrashMatcher:
     def __init__(self, pattern: str, healthy: str) -> None:
         self.crash = re.compile(pattern.encode(), re.IGNORECASE)
+        others = pattern.replace(PATTERN, r"\A(?!)")  # this never matches
+        self.without_keywords = re.compile(others.encode(), re.IGNORECASE)
         self.healthy = re.compile(healthy.encode(), re.IGNORECASE) if healthy else None
 
     def matches(self, line: bytes) -> bool:
         """Whether a line means a crash."""
-        if not self.crash.search(line):
+        crash = self.crash if _KEYWORDS.search(line) else self.without_keywords
+        if not crash.search(line):
             return False
         if line.startswith(NOTE_PREFIX.encode()):
             return False

@@ -28,12 +28,13 @@ from splitbrain.history.faults import FaultWindow
 from splitbrain.history.final_responses import (
     FinalResponses,
     find_final_responses,
+    served_concurrently,
 )
-from splitbrain.history.functions import CONSUMER_FUNCTIONS
+from splitbrain.history.functions import CONSUMER_FUNCTIONS, READ_ONLY, is_read_only
 from splitbrain.history.op import FINAL_READS, Op
 from splitbrain.history.operations import NEVER, OK, UNKNOWN_NODE
 from splitbrain.history.profile import list_leader_observations, read_shard_leaders
-from splitbrain.history.reasons import Reason
+from splitbrain.history.reasons import Reason, find_reason
 from splitbrain.history.servers import ProbeResult, Series, ServerExit, Servers
 from splitbrain.history.upgrades import NodeUpgrade, find_upgrades
 from splitbrain.plan import Plan
@@ -176,14 +177,17 @@ class RecordedRun:
         """
         operations = self.operations
         ends = np.where(operations.completion < 0, len(self.history.events), operations.completion)
-        overlaps = np.zeros(len(operations), dtype=bool)
-        within = overlaps.copy()
+        intervals = []
+        within = np.zeros(len(operations), dtype=bool)
         for fault in faults:
             first, last = fault.start_index, get_stop_index(fault)
             if fault.is_transient:
                 first, last = fault.certain_from or NEVER, fault.certain_until or NEVER
-            overlaps |= (operations.invoke <= last) & (ends >= first)
-            within |= (operations.invoke >= first) & (ends <= last)
+            if first <= last:
+                intervals.append((first, last))
+                rows = operations.find_invoked(first, last)
+                within[rows] |= ends[rows] <= last
+        overlaps = operations.count_overlaps(ends, intervals)
         return int(np.count_nonzero(overlaps)), int(np.count_nonzero(within & self.served))
 
     @cached_property
@@ -217,7 +221,25 @@ class RecordedRun:
     @cached_property
     def malformed_responses(self) -> list[Op]:
         """The completions that record malformed responses, except those that only a derived condition rejects."""
+        operations = self.operations
+        if operations.error is not None and Reason.MALFORMED not in map(find_reason, map(str, operations.errors)):
+            return []  # that saves decoding a long history
         return [op for op in self.history.events if op.reason is Reason.MALFORMED and not op.unmet]
+
+    @cached_property
+    def unread_replicas(self) -> list[str]:
+        """The nodes at which every read before the final ones failed, if only one node at a time served reads."""
+        operations = self.operations
+        final_index = self.find_marker(FINAL_READS)
+        is_early = operations.completion < (NEVER if final_index is None else final_index)
+        served_reads = self.served & is_early & find_functions(operations, READ_ONLY)
+        if set(np.unique(operations.node)) <= {UNKNOWN_NODE, *np.unique(operations.node[served_reads])}:
+            return []  # the usual case needs no events
+        events = islice(self.history.events, final_index)
+        reads = [op for op in events if op.type != "invoke" and op.node and is_read_only(op)]
+        served = [op for op in reads if op.type == "ok"]
+        unread = {str(op.node) for op in reads}.difference(op.node for op in served)
+        return sorted(unread) if unread and not served_concurrently(served) else []
 
     def count_leaders(self, *sources: str) -> int:
         """Count the successive leaders by these keys of `profile.KNOWN_BY`. A re-elected node counts once."""
@@ -226,7 +248,11 @@ class RecordedRun:
 
     def find_marker(self, f: str) -> int | None:
         """Find the index of the controller's event `f`, such as FINAL_READS."""
-        return next((op.index for op in self.history.fault_events if op.f == f), None)
+        return self._first_indexes.get(f)
+
+    @cached_property
+    def _first_indexes(self) -> dict[str, int]:
+        return {op.f: op.index for op in reversed(self.history.fault_events)}
 
     def select_node(self, node: str) -> Rows:
         """Select the operations that this node served or rejected."""

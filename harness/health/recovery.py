@@ -23,9 +23,10 @@ A declared limit applies after every heal. From then until the next fault, the r
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import dropwhile, groupby, product, takewhile
+from itertools import dropwhile, groupby, takewhile
 from typing import Final, Literal, NamedTuple
 
 import numpy as np
@@ -239,7 +240,7 @@ class _Outage(NamedTuple):
 def _find_late_outages(run: RecordedRun, all_series: Iterable[Series], limit: Limit) -> Iterator[_Outage]:
     """Yield the worst outage after the limit, for each series and each period in which it had to be served."""
     for series in all_series:
-        for period in run.healed_periods:
+        for period in _select_periods(run.healed_periods, series):
             samples = outages.select(series.samples, period.start_s + limit.seconds, period.end_s)
             if series.spacing_s:  # a probe that was already overdue at the next fault is suspicious, but no proof
                 sent = outages.select_sent(series.samples, period.start_s + limit.seconds, period.end_s)
@@ -249,6 +250,13 @@ def _find_late_outages(run: RecordedRun, all_series: Iterable[Series], limit: Li
                 worst = outages.find_initial_failures(samples) if series.spacing_s else []
             if worst and not _is_exempt(series, period, run):
                 yield _Outage(series, period, worst)
+
+
+def _select_periods(periods: Sequence[HealedPeriod], series: Series) -> list[HealedPeriod]:
+    """Select the periods in which a request of a series failed. A key is used in only a few of a long run's."""
+    failures_s = (sample.sent_s for sample in series.samples if not sample.is_served)
+    counts = {bisect_right(periods, sent_s, key=lambda period: period.start_s) for sent_s in failures_s}
+    return [periods[count - 1] for count in sorted(counts) if count]
 
 
 def _is_exempt(series: Series, period: HealedPeriod, run: RecordedRun) -> bool:
@@ -417,7 +425,8 @@ def _find_abandoned_keys(run: RecordedRun, limit: Limit) -> Iterator[_Outage]:
     """Find the keys that the workload left in an outage of their own. Probes on other keys say nothing about them."""
     periods = [period for period in run.healed_periods if period.start_s + limit.seconds < period.end_s]
     for traffic in run.traffic:
-        for series, period in product(traffic.all_series, periods):
+        pairs = ((series, period) for series in traffic.all_series for period in _select_periods(periods, series))
+        for series, period in pairs:
             samples = outages.select(series.samples, period.start_s, period.end_s) if series.key else []
             failures = list(takewhile(lambda sample: not sample.is_served, reversed(samples)))[::-1]
             is_suspected = outages.score(failures, series.expected) >= outages.SUSPECTED

@@ -253,10 +253,10 @@ def _need_service(run: RecordedRun) -> Iterator[CoverageGap]:
 
 def _list_forced_outages_s(run: RecordedRun, end_ns: int) -> Iterator[tuple[float, float]]:
     """Yield the intervals in which confirmed faults left the clients without a leader, or no majority alone."""
-    invokes_ns = run.operations.invoke_ns
+    invokes_ns = np.sort(run.operations.invoke_ns)
     # A fault lasts until a client tries again. Before that, all may be waiting for requests that it has lost.
     faults = [
-        (fault, int(invokes_ns.min(where=invokes_ns >= (fault.stop_ns or end_ns), initial=end_ns)))
+        (fault, _find_next_ns(invokes_ns, fault.stop_ns or end_ns, end_ns))
         for fault in run.faults
         if fault.had_effect and fault.facts.effect != "shifts clocks"
     ]
@@ -267,6 +267,12 @@ def _list_forced_outages_s(run: RecordedRun, end_ns: int) -> Iterator[tuple[floa
         lacks_service = bool(active) and run.plan.is_application  # an application may need each of its services
         if lacks_leader or lacks_service or not _leave_a_majority(active, run):
             yield from_ns / 1e9, until_ns / 1e9
+
+
+def _find_next_ns(sorted_ns: npt.NDArray[np.int64], from_ns: int, end_ns: int) -> int:
+    """Return the first of the times from `from_ns` on, but at most `end_ns`."""
+    position = sorted_ns.searchsorted(from_ns)
+    return int(sorted_ns[position : position + 1].min(initial=end_ns))
 
 
 def _advise_on_outages(run: RecordedRun, longest_s: float) -> str:
@@ -331,8 +337,8 @@ def _leave_a_majority(simultaneous: Sequence[FaultWindow], run: RecordedRun) -> 
 
 def _has_served_during(fault: FaultWindow, run: RecordedRun) -> bool:
     operations = run.operations
-    within_fault = (operations.invoke > fault.start_index) & (operations.completion < get_stop_index(fault))
-    return bool(np.any(run.served & within_fault))
+    rows = operations.find_invoked(fault.start_index + 1, get_stop_index(fault))
+    return bool(np.any(run.served[rows] & (operations.completion[rows] < get_stop_index(fault))))
 
 
 def _describe_operations(run: RecordedRun) -> str:
@@ -669,7 +675,7 @@ def _describe_leaders(run: RecordedRun) -> str:
     elif inferred:
         sentences.append(f"The leader probably changed {format_times(inferred)}.")
     if run.find_marker(LEADER_SEEN) is not None:
-        sentences.append(replace(learn_profile(run.history.events), recoveries_s=()).describe())
+        sentences.append(learn_profile(run.history.fault_events).describe())
     return " ".join(sentences)
 
 

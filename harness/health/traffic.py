@@ -18,8 +18,10 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from splitbrain.base.memory import gc_paused
 from splitbrain.harness.health import outages
 from splitbrain.harness.health.recovery_times import HealedPeriod, list_healed_periods
+from splitbrain.history.events import intern_strings
 from splitbrain.history.faults import fault_windows
 from splitbrain.history.final_responses import served_concurrently
 from splitbrain.history.functions import READING_MICRO_OPS, UNDOS, WRITES, Access, find_access, is_served
@@ -119,6 +121,7 @@ class Traffic:
         return kept
 
     @cached_property
+    @gc_paused()
     def all_series(self) -> list[Series]:
         """`series`, then one for each serving node and for each key. The overall rate can hide one that fails."""
         parts = [self.series]
@@ -134,6 +137,7 @@ class Traffic:
         return parts
 
 
+@gc_paused()
 def collect_traffic(events: Sequence[Op], plan: Plan) -> list[Traffic]:
     """Group the reads and the writes of a history by function. One that was never served is left out."""
     groups: dict[tuple[Access, str], list[Attempt]] = defaultdict(list)
@@ -152,7 +156,7 @@ def collect_traffic(events: Sequence[Op], plan: Plan) -> list[Traffic]:
             sample = Sample((invocation.time or 0) / 1e9, (op.time or 0) / 1e9, is_served(op), op.error or "")
             is_unnamed = op.node is None and op.reason is Reason.TIMEOUT
             home = plan.find_home_node(op.process) if is_unnamed and isinstance(op.process, int) else None
-            groups[access, invocation.f].append(Attempt(sample, invocation, op, home))
+            groups[access, invocation.f].append(Attempt(sample, intern_strings(invocation), intern_strings(op), home))
 
     first_fault = min((fault.start_index for fault in fault_windows(fault_events)), default=None)
     traffic = []

@@ -25,7 +25,7 @@ import numpy.typing as npt
 from splitbrain.history.faults import FaultWindow, fault_windows
 from splitbrain.history.functions import is_served
 from splitbrain.history.history import History
-from splitbrain.history.operations import FAIL, OK
+from splitbrain.history.operations import FAIL, NEVER, OK
 from splitbrain.history.servers import SERVER, ServerExit
 
 SLOW_PERCENTILE: Final = 90
@@ -41,45 +41,56 @@ def assess_faults(history: History, exits: Sequence[ServerExit] = ()) -> list[Fa
     """Return the faults of a history in order of injection, and mark those that were refuted or had no effect."""
     faults = []
     windows = fault_windows(history.fault_events, history.header.fault_kinds)
+    cut_short = [fault for fault in windows if fault.is_cut_short]
+    clients = _ClientImpact(history, windows) if any(fault.only_bystanders for fault in windows) else None
     for fault in windows:
-        refutation = _find_refutation(history, fault, windows)
+        refutation = _find_refutation(history, fault, cut_short)
         if refutation:
             faults.append(replace(fault, refutation=refutation, evidence=(*fault.evidence, refutation)))
         elif exits and _had_no_target(history, fault, exits):
             sentence = f"{', '.join(fault.nodes)} had exited already"
             faults.append(replace(fault, had_no_live_target=True, evidence=(sentence, *fault.evidence)))
-        elif fault.only_bystanders and not _affected_clients(history, fault, windows):
+        elif fault.only_bystanders and clients is not None and not clients.were_affected(fault):
             faults.append(replace(fault, reached=False, is_unmet=True, evidence=(*fault.evidence, NO_VISIBLE_EFFECT)))
         else:
             faults.append(fault)
     return faults
 
 
-def _affected_clients(history: History, fault: FaultWindow, faults: Sequence[FaultWindow]) -> bool:
-    """Whether the clients saw more errors or delays while only this fault was in force than outside all faults."""
-    operations = history.operations
-    during_others = np.zeros(len(operations), dtype=bool)
-    for other in faults:
-        if other is not fault:
-            during_others |= _select_overlapping(history, other)
-    overlapping = _select_overlapping(history, fault)
-    during = overlapping & ~during_others
-    undisturbed = ~overlapping & ~during_others
+class _ClientImpact:
+    """Compares the operations during one fault with those outside all faults."""
 
-    succeeded = operations.status == OK
-    indeterminate = ~succeeded & (operations.status != FAIL)
-    # Counted apart, so that routine aborts do not hide a few timeouts.
-    for unsuccessful in (_select_failures(history), indeterminate):
-        if _are_more_frequent(unsuccessful[during], unsuccessful[undisturbed]):
-            return True
+    def __init__(self, history: History, faults: Sequence[FaultWindow]) -> None:
+        operations = self._operations = history.operations
+        ends = np.where(operations.completion < 0, NEVER, operations.completion)
+        fault_counts = operations.count_overlaps(ends, [_get_interval(fault) for fault in faults])
+        # The rows that overlap exactly one fault, and for each the latest end so far.
+        self._rows = np.flatnonzero(fault_counts == 1)
+        self._latest_ends = np.maximum.accumulate(ends[self._rows])
+        self._ends = ends
 
-    latencies_ns = operations.response_ns - operations.invoke_ns
-    during_ns = latencies_ns[succeeded & during]
-    usual_ns = latencies_ns[succeeded & undisturbed]
-    if not len(during_ns) or not len(usual_ns):
-        return False
-    limit_ns = SLOWDOWN_FACTOR * np.percentile(usual_ns, SLOW_PERCENTILE) + SLOWDOWN_MIN_NS
-    return bool(np.percentile(during_ns, SLOW_PERCENTILE) > limit_ns)
+        undisturbed = fault_counts == 0
+        self._succeeded = operations.status == OK
+        indeterminate = ~self._succeeded & (operations.status != FAIL)
+        # Counted apart, so that routine aborts do not hide a few timeouts.
+        self._errors = (_select_failures(history), indeterminate) if undisturbed.any() else ()
+        self._usual_shares = [float(errors[undisturbed].mean()) for errors in self._errors]
+        self._latencies_ns = operations.response_ns - operations.invoke_ns
+        usual_ns = self._latencies_ns[self._succeeded & undisturbed]
+        self._usual_ns = float(np.percentile(usual_ns, SLOW_PERCENTILE)) if len(usual_ns) else math.inf
+
+    def were_affected(self, fault: FaultWindow) -> bool:
+        """Whether the clients saw more errors or delays while only this fault was in force."""
+        first_index, last_index = _get_interval(fault)
+        stop_row = self._operations.find_invoked(first_index, last_index).stop
+        rows = self._rows[self._latest_ends.searchsorted(first_index) : self._rows.searchsorted(stop_row)]
+        rows = rows[self._ends[rows] >= first_index]
+        for errors, usual_share in zip(self._errors, self._usual_shares, strict=True):
+            if _are_more_frequent(errors[rows], usual_share):
+                return True
+        during_ns = self._latencies_ns[rows[self._succeeded[rows]]]
+        limit_ns = SLOWDOWN_FACTOR * self._usual_ns + SLOWDOWN_MIN_NS
+        return bool(len(during_ns) and np.percentile(during_ns, SLOW_PERCENTILE) > limit_ns)
 
 
 def _select_failures(history: History) -> npt.NDArray[np.bool_]:
@@ -91,23 +102,15 @@ def _select_failures(history: History) -> npt.NDArray[np.bool_]:
     return failed
 
 
-def _are_more_frequent(errors: npt.NDArray[np.bool_], usual_errors: npt.NDArray[np.bool_]) -> bool:
-    """Whether the increase in errors is significant. Each array has one boolean per operation: whether it failed."""
-    if not len(usual_errors):
-        return False
-    share = float(usual_errors.mean())
+def _are_more_frequent(errors: npt.NDArray[np.bool_], share: float) -> bool:
+    """Whether the errors significantly exceed their usual share. `errors` says of each operation whether it failed."""
     expected = share * len(errors)
     deviation = math.sqrt(expected * (1 - share))
     return int(errors.sum()) > math.ceil(expected + DEVIATIONS_MIN * deviation)
 
 
-def _select_overlapping(history: History, fault: FaultWindow) -> npt.NDArray[np.bool_]:
-    """Select the operations that ran while a fault may have been in force. The result has shape (operations,)."""
-    operations = history.operations
-    has_ended_before = (operations.completion >= 0) & (operations.completion < fault.start_index)
-    stop_index = len(history.events) if fault.stop_index is None else fault.stop_index
-    overlapping: npt.NDArray[np.bool_] = ~has_ended_before & (operations.invoke <= stop_index)
-    return overlapping
+def _get_interval(fault: FaultWindow) -> tuple[int, int]:
+    return fault.start_index, NEVER if fault.stop_index is None else fault.stop_index
 
 
 def _had_no_target(history: History, fault: FaultWindow, exits: Sequence[ServerExit]) -> bool:
@@ -127,7 +130,7 @@ def _had_no_target(history: History, fault: FaultWindow, exits: Sequence[ServerE
     return down.issuperset(fault.nodes)
 
 
-def _find_refutation(history: History, fault: FaultWindow, faults: Sequence[FaultWindow]) -> str:
+def _find_refutation(history: History, fault: FaultWindow, cut_short: Sequence[FaultWindow]) -> str:
     """Describe an operation that a node served while the fault should have silenced it; "" if there is none."""
     if not fault.facts.silences or not fault.injected_proven or fault.certain_until is None:
         return ""
@@ -136,20 +139,19 @@ def _find_refutation(history: History, fault: FaultWindow, faults: Sequence[Faul
     if fault.is_cut_short:  # the server was still stopping
         return ""
     # A crash during a stop ends when either of them is healed, because both start the server.
-    stops = [other for other in faults if other.is_cut_short and not set(other.nodes).isdisjoint(fault.nodes)]
+    stops = [other for other in cut_short if not set(other.nodes).isdisjoint(fault.nodes)]
     heals = [stop.certain_until for stop in stops if (stop.certain_until or 0) > fault.start_index]
     certain_until = min(filter(None, [fault.certain_until, *heals]))
     operations = history.operations
-    silenced_codes = [code for code, name in enumerate(operations.names) if name in fault.nodes]
+    rows = operations.find_invoked(fault.certain_from + 1, certain_until)
+    codes = operations.node[rows]
+    silenced_codes = [code for code in np.unique(codes).tolist() if operations.names[code] in fault.nodes]
     answered = np.flatnonzero(
-        (operations.status == OK)
-        & np.isin(operations.node, silenced_codes)
-        & (operations.invoke > fault.certain_from)
-        & (operations.completion < certain_until)
+        (operations.status[rows] == OK) & np.isin(codes, silenced_codes) & (operations.completion[rows] < certain_until)
     )
     if not len(answered):
         return ""
-    row = answered[0]
+    row = rows.start + answered[0]
     node = operations.names[operations.node[row]]
     f = operations.fs[operations.f[row]]
     later_s = (int(operations.response_ns[row]) - fault.start_ns) / 1e9

@@ -121,6 +121,21 @@ class Operations:
     def __len__(self) -> int:
         return len(self.invoke)
 
+    def find_invoked(self, first_index: int, last_index: int) -> slice:
+        """Return the rows that were invoked from one event to another, inclusive."""
+        return slice(int(self.invoke.searchsorted(first_index)), int(self.invoke.searchsorted(last_index, "right")))
+
+    def count_overlaps(self, ends: NDArray[np.int64], intervals: Sequence[tuple[int, int]]) -> NDArray[np.intp]:
+        """Count for each row the intervals that it overlaps.
+
+        Args:
+            ends: The event at which each row ends.
+            intervals: The first and the last event of each.
+        """
+        begun = np.sort([first for first, _ in intervals]).searchsorted(ends, "right")
+        ended_before = np.sort([last for _, last in intervals]).searchsorted(self.invoke)
+        return begun - ended_before
+
     def function_codes(self) -> list[int]:
         """List the codes in `f` that occur, in ascending order. `fs` may also name functions of the nemesis."""
         codes: list[int] = np.flatnonzero(np.bincount(self.f)).tolist()

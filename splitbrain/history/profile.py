@@ -159,8 +159,9 @@ def _measure_elections(windows: Sequence[FaultWindow], observations: Iterable[Op
 
 
 def _find_absent_nodes(windows: Iterable[FaultWindow], first_index: int, last_index: int) -> set[str]:
-    outages = (window for window in windows if window.facts.silences or window.facts.effect == "partitions")
-    return {node for window in outages if window.overlaps(first_index, last_index) for node in window.nodes}
+    active = (window for window in windows if window.overlaps(first_index, last_index))
+    outages = (window for window in active if window.facts.silences or window.facts.effect == "partitions")
+    return {node for window in outages for node in window.nodes}
 
 
 def _measure_recoveries(events: Iterable[Op]) -> list[float]:
