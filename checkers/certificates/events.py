@@ -18,6 +18,7 @@ import msgspec
 
 from splitbrain.base.progress import with_progress
 from splitbrain.history import History
+from splitbrain.history.events import intern_strings
 from splitbrain.history.op import NEMESIS, Op, Version, encode_canonical
 
 NEVER: Final = (1 << 63) - 1
@@ -79,6 +80,7 @@ class Operation(msgspec.Struct, eq=False, gc=False):
 
 
 T = TypeVar("T")
+_caches: dict[object, list[Any]] = {}  # by cached function
 
 
 def cache_latest(read: Callable[[History], T]) -> Callable[[History], T]:
@@ -95,13 +97,33 @@ def cache_latest(read: Callable[[History], T]) -> Callable[[History], T]:
         cache[:] = [(reference, result)]
         return result
 
+    _caches[reader] = cache
     return reader
+
+
+def clear_caches(keep: object = None) -> None:
+    """Free the results that `cache_latest` holds, except that of the function `keep`."""
+    for reader, cache in _caches.items():
+        if reader is not keep:
+            cache.clear()
 
 
 @cache_latest
 def operations(history: History) -> Sequence[Operation]:
     """All client operations, in order of invocation."""
-    return sorted(stream_operations(history), key=attrgetter("invoke"))
+    ops = stream_operations(history)
+    is_run = bool(history.header.plan)  # a long file is checked by key instead, if memory is short
+    return sorted(_share_strings(ops) if is_run else ops, key=attrgetter("invoke"))
+
+
+def _share_strings(ops: Iterable[Operation]) -> Iterator[Operation]:
+    keys: dict[bytes, bytes] = {}
+    for op in ops:
+        op.f = intern_strings(op.begin).f
+        op.key = keys.setdefault(op.key, op.key)
+        if op.end is not None:
+            intern_strings(op.end)
+        yield op
 
 
 def stream_operations(history: History) -> Iterator[Operation]:

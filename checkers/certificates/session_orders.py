@@ -158,13 +158,28 @@ def _check_order(
             if any(earlier >= later for earlier, later in pairwise(of_key)):
                 return "the order contradicts the versions."
 
+    if not variant.per_key:
+        return _replay_order(accesses, variant, order, only_session)
+    # The keys are independent. Replaying each on its own keeps the sets of writes small.
+    orders = group((ops[name].scope, name) for name in order)
+    for scope, of_scope in group((op.scope, op) for op in ops.values()).items():
+        reflections = {op: accesses.reflections[op] for op in of_scope if not op.wrote}
+        part = replace(accesses, by_name={op.name: op for op in of_scope}, reflections=reflections)
+        if problem := _replay_order(part, variant, orders.get(scope, ()), only_session):
+            return problem
+    return ""
+
+
+def _replay_order(
+    accesses: _Attributed, variant: SessionVariant, order: Sequence[int], only_session: bytes | None
+) -> str:
+    """Check clauses 3 and 4."""
+    positions = {index: position for position, index in enumerate(order)}
     sets = _WriteSets(accesses, positions)
     for op, required in _list_requirements(accesses, variant, sets):
         check_deadline()
         if op.wrote:
             # 3. A write comes after all that it must follow.
-            if variant.per_key:
-                required &= sets.of_scope[op.scope]
             if op.name in positions and required >= sets.bit(op):
                 return f"the write {op.invoke} does not come after all that it has to follow."
         elif only_session is None or only_session == json_of(op.operation.session):
@@ -174,7 +189,7 @@ def _check_order(
             if accesses.shows_order and shown != sorted(shown):
                 return f"the read {op.invoke} has its appends in another order."
             first_newer = 1 if reflection.source is None else sets.bit(reflection.source) << 1
-            if (required & sets.of_key[op.key]) - sum(map(sets.bit, reflection.updates)) >= first_newer:
+            if (required & sets.of_key(op.key)) - sum(map(sets.bit, reflection.updates)) >= first_newer:
                 return f"the read {op.invoke} returned something older than it had to see."
     return ""
 
@@ -195,7 +210,7 @@ def _check_nothing_overwritten(accesses: _Attributed, variant: SessionVariant) -
             continue
         check_deadline()
         source, updates = accesses.reflections[op]
-        others = (seen & sets.of_key[op.key]) - sum(map(sets.bit, updates))
+        others = (seen & sets.of_key(op.key)) - sum(map(sets.bit, updates))
         if source is None and others:  # any write comes after the initial value
             return f"the read {op.invoke} lacks a write that it had to see."
         if updates and accesses.shows_order:
@@ -217,20 +232,23 @@ class _WriteSets:
     """Builds sets of writes.
 
     Attributes:
-        of_key, of_scope: All writes of each object, and of each key.
         implied: For each write, by name, the other writes that a read sees if it sees this one.
     """
 
     def __init__(self, accesses: _Attributed, positions: Mapping[int, int]) -> None:
         self.positions = positions
         self.implied: dict[int, _WriteSet] = {}
-        self.of_key = defaultdict[bytes, _WriteSet](int)
-        for op in accesses.by_name.values():
-            if op.wrote:
-                self.of_key[op.key] |= self.bit(op)
-        self.of_scope = defaultdict[bytes, _WriteSet](int)
-        for key, scope in {op.key: op.scope for op in accesses.by_name.values()}.items():
-            self.of_scope[scope] |= self.of_key[key]
+        # Each object's set is stored without the zeros before its first write. A long run has many short-lived keys.
+        self._shifted_by_key: dict[bytes, tuple[int, _WriteSet]] = {}
+        writes = (op for op in accesses.by_name.values() if op.wrote and op.name in positions)
+        for key, of_key in group((write.key, positions[write.name]) for write in writes).items():
+            first = min(of_key)
+            self._shifted_by_key[key] = (first, sum(1 << (position - first) for position in of_key))
+
+    def of_key(self, key: bytes) -> _WriteSet:
+        """The set of all writes of an object."""
+        first, shifted = self._shifted_by_key.get(key, (0, 0))
+        return shifted << first
 
     def bit(self, write: Access) -> _WriteSet:
         """The set with only this write; empty if the write is not in the order."""
@@ -254,7 +272,7 @@ class _WriteSetsWithOverwrites(_WriteSets):
 
     def seen_with(self, write: Access) -> _WriteSet:
         # A write overwrites the writes of its key that it had seen.
-        overwritten = self.implied.get(write.name, 0) & self.of_key[write.key]
+        overwritten = self.implied.get(write.name, 0) & self.of_key(write.key)
         return super().seen_with(write) | self.mark_overwritten(overwritten)
 
 
@@ -275,7 +293,7 @@ def _list_requirements(
 
 @dataclass(slots=True)
 class _SessionPast:
-    """The completed writes and reads of a session. With `per_key`, there is one for each session and key.
+    """The completed writes and reads of a session.
 
     Attributes:
         written, read: The writes that it performed and that it read, each with the writes that they imply.
@@ -301,9 +319,14 @@ class _SessionReplay:
 
     def run(self) -> Iterator[tuple[Access, _WriteSet]]:
         pasts = defaultdict[Any, _SessionPast](_SessionPast)
-        for index, op in timeline(self.accesses.by_name.values()):
-            scope = op.scope if self.variant.per_key else None
-            past = pasts[op.operation.session, scope]
+        events = timeline(self.accesses.by_name.values())
+        events_left = Counter(op.operation.session for _, op in events)
+        for index, op in events:
+            session = op.operation.session
+            past = pasts[session]
+            events_left[session] -= 1
+            if not events_left[session]:  # its sets are large, and each indeterminate write may end a session
+                del pasts[session]
             if op.wrote and index == op.invoke:
                 yield op, self._begin_write(op, past)
             elif op.wrote:

@@ -56,7 +56,7 @@ def analyze(
     if run is None:
         verdicts = [drop_explained_anomalies(history, verdict) for verdict in verdicts]
     verifiers = checkers if run is None else [*checkers, *run.log_checkers]
-    verdicts = verify_verdicts(history, verdicts, verifiers, budget, verify)
+    verdicts = verify_verdicts(history, verdicts, verifiers, budget, verify, is_run=run is not None)
     checkers_by_name = {checker.info.name: checker for checker in checkers}
     verdicts = [with_symptoms(history, verdict, checkers_by_name.get(verdict.checker), budget) for verdict in verdicts]
 

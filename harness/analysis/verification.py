@@ -7,6 +7,7 @@ from typing import Final
 
 import msgspec
 
+from splitbrain.checkers.certificates.events import clear_caches, operations
 from splitbrain.checkers.core.protocol import VERIFICATION_HARD_LIMIT, Budget, Checker
 from splitbrain.checkers.core.recheck import SelfVerifying, can_finish, needs_process, recheck, skip_verification
 from splitbrain.history import History
@@ -14,6 +15,8 @@ from splitbrain.verdicts.verdict import Verdict, withdraw_result
 
 QUICK_S: Final = 1.0
 """Quick verification may take as long as reading and checking did, plus this."""
+RUN_OPERATION_S: Final = 0.0005
+"""The extra time for each operation of a run. Recording it took far longer than verifying it does."""
 OVERRUN: Final = 4
 """A verifier that confirms all or nothing may take this many times longer, so that its work is not thrown away."""
 SUBPROCESS_MIN_S: Final = 10.0
@@ -21,7 +24,13 @@ SUBPROCESS_MIN_S: Final = 10.0
 
 
 def verify_verdicts(
-    history: History, verdicts: Sequence[Verdict], checkers: Sequence[Checker], budget: Budget, verify: str
+    history: History,
+    verdicts: Sequence[Verdict],
+    checkers: Sequence[Checker],
+    budget: Budget,
+    verify: str,
+    *,
+    is_run: bool = False,
 ) -> list[Verdict]:
     """Verify the certificate of each verdict with its checker's independent verifier.
 
@@ -33,6 +42,7 @@ def verify_verdicts(
         budget: The time for everything, reading included.
         verify: "quick" takes at most as long as everything before it, plus QUICK_S; but see `_choose_timeout_s`. "all"
             takes as long as the budget allows. "none" verifies nothing.
+        is_run: Whether splitbrain recorded the history. "quick" then also gets RUN_OPERATION_S for each operation.
     """
     checkers_by_name = {checker.info.name: checker for checker in checkers}
     limit_s = budget.limit_s(VERIFICATION_HARD_LIMIT)
@@ -40,7 +50,8 @@ def verify_verdicts(
     began_ns = budget.now_ns()
     if verify == "quick":
         checking_s = (began_ns - budget.started_ns) / 1e9
-        allowed_s = min(limit_s, checking_s + QUICK_S)
+        extra_s = RUN_OPERATION_S * len(history.operations) if is_run else 0.0
+        allowed_s = min(limit_s, checking_s + QUICK_S + extra_s)
 
     verified = []
     for verdict in verdicts:
@@ -55,10 +66,14 @@ def verify_verdicts(
             budget.report(f"verifying the certificate of {verdict.checker}")
             seconds = _choose_timeout_s(history, checker, allowed_s - spent_s, limit_s - spent_s)
             problem, not_rechecked = recheck(history, verdict, checker, seconds)
+            if is_run:  # trades a little time for memory
+                clear_caches(keep=operations)
         if problem:
             verdict = withdraw_result(verdict, f"its certificate was refuted: {problem}")
             verdict = msgspec.structs.replace(verdict, is_refuted=True)
         verified.append(msgspec.structs.replace(verdict, not_rechecked=not_rechecked))
+    if is_run:
+        clear_caches()
     return verified
 
 
