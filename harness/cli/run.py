@@ -155,6 +155,7 @@ def _run_and_save(test: Test, store: Path, *, quiet: bool) -> SavedRun:
     from splitbrain.harness.publishing.saving import begin_run, save_run
     from splitbrain.harness.publishing.terminal import observe_in_terminal
     from splitbrain.harness.runs.execute import execute
+    from splitbrain.reports.summary import format_outcome
 
     directory = begin_run(test, store)
     with observe_in_terminal(test, directory, quiet=quiet) as observers:
@@ -172,4 +173,6 @@ def _run_and_save(test: Test, store: Path, *, quiet: bool) -> SavedRun:
         finished = replace(finished, history=None)  # the reports read it again, and it may be huge
         with shutdown.deferring_interrupt():
             begin_phase("report")
+            if not quiet:
+                sys.stderr.write(f"The verdict is {format_outcome(finished.result)}. Writing the reports.\n")
             return save_run(finished, store)
