@@ -53,7 +53,7 @@ def compute_hard_limit(planned_run: PlannedRun[Any], lifecycle: Lifecycle, phase
     if phase == "analyze":
         seconds = 2 * plan.check_timeout_s  # a check ends within twice its timeout
     elif phase == "report":
-        seconds = SLOW_PHASE_S
+        seconds = max(SLOW_PHASE_S, plan.default_check_timeout_s)  # reports grow with the run too
     elif planned_run.is_simulated:
         wait_s = lifecycle.recovery.seconds if lifecycle.recovery.kind == "set" else 0.0
         return HardLimit(phase, STUCK_S + estimate_cost_s(plan, wait_s))

@@ -172,7 +172,9 @@ def _add_guarantees(parser: Parser, defaults: Plan) -> None:
             dest=f"threshold:{name}",
             help=f"{meaning} (default: {getattr(defaults.thresholds, name) or 'any'})",
         )
-    _add_time(group, "--check-timeout", "check_timeout_s", "time limit for all checkers", defaults)
+    _add_time(
+        group, "--check-timeout", "check_timeout_s", "time limit for all checkers; grows with long runs", defaults
+    )
 
 
 def _add_runs(parser: Parser) -> None:

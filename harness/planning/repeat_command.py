@@ -52,7 +52,7 @@ def repeat_command(plan: Plan) -> str:
         return FROM_FILE
 
     plan = plan.masked()
-    needed = _list_needed_fields(plan, changed)
+    needed = _list_needed_fields(plan, changed, selection.system.defaults)
     if plan.failovers and not plan.failover_wait_s:
         needed.append("time_limit_s")  # otherwise the run might grow
     is_tuned = bool(plan.scenarios) or not {*needed, *selection.system.defaults}.isdisjoint(TIMING_FIELDS)
@@ -85,9 +85,11 @@ def _without_login(plan: Plan) -> Plan:
     return replace(plan, options=plan.options | {"client": f"{client.partition(':')[0]}://{{host}}"})
 
 
-def _list_needed_fields(plan: Plan, changed: Fields) -> list[str]:
+def _list_needed_fields(plan: Plan, changed: Fields, system_defaults: Fields) -> list[str]:
     """Return the changed fields that have flags, and those whose defaults depend on other fields."""
-    needed = set(changed)
+    needed = set(changed) - {"check_timeout_s"}
+    if plan.check_timeout_s != system_defaults.get("check_timeout_s", plan.default_check_timeout_s):
+        needed.add("check_timeout_s")
     if environment_traits(plan.on).is_remote or "system" in changed:
         needed.add("nodes")
     if plan.level or plan.check or is_url(plan.options.get("client")):

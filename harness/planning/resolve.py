@@ -114,6 +114,8 @@ def _complete_plan(selection: Selection, survey: Survey) -> Plan:
     plan = msgspec.structs.replace(plan, options=options, nodes=_count_nodes(selection, surveyed))
     plan = sample_choices(with_nodes_for_services(plan))
     _check_numbers(plan)
+    if selection.given is not None and "check_timeout_s" not in {*selection.given, *selection.system.defaults}:
+        plan = msgspec.structs.replace(plan, check_timeout_s=plan.default_check_timeout_s)
     _check_passwords(plan)
     plan_guarantees.check_names(plan)
     return msgspec.structs.replace(plan, level=find_level(plan, selection))

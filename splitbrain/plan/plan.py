@@ -35,6 +35,9 @@ AUTO_TARGET: Final = "auto"
 """The default target. `faults/schedule/sampling.py` replaces it, so no single fault has it."""
 TABLES: Final = ("options", "thresholds", "world")
 """The fields that hold several settings."""
+CHECK_TIMEOUT_S: Final = 120.0
+CHECKED_OPERATIONS_PER_S: Final = 1000
+"""By default, a long run gets one second of checking for this many planned operations."""
 NAME_MAX: Final = 120
 COMMAND_TIMEOUT_S: Final = 30.0
 MOVE_FIELD: Final = "It is a field of the plan: move its line above [options]."
@@ -190,7 +193,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
             `resolve` sets it with `failovers`, unless the user sets the time limit.
         quiet_s: The pause between the final heal and the final reads. `runs/probes.py` adapts it to the cluster.
         options: The options of the system, the workload and the environment, by name.
-        check_timeout_s: The deadline for all checkers together.
+        check_timeout_s: The deadline for all checkers together. Unless it is set, it grows with a long run.
         check: The guarantees or the isolation level to check. Empty for those of the workload. A system guarantees
             what is checked, unless it has a guarantee table.
         level: The isolation level at which transactions are checked. `resolve` derives it from `check`, or else from
@@ -228,7 +231,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
     failover_wait_s: float | msgspec.UnsetType = msgspec.UNSET
     quiet_s: float = 3.0
     options: dict[str, Setting] = msgspec.field(default_factory=dict)
-    check_timeout_s: float = 120.0
+    check_timeout_s: float = CHECK_TIMEOUT_S
     check: tuple[str, ...] = ()
     level: str = ""
     faults: tuple[PlannedFault, ...] | None = None
@@ -257,6 +260,11 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
         if not self.failover_wait_s:
             return self.time_limit_s
         return 2 * (self.failover_wait_s + self.time_limit_s)
+
+    @property
+    def default_check_timeout_s(self) -> float:
+        """The time for checking a run of this size."""
+        return max(CHECK_TIMEOUT_S, float(self.rate * self.time_limit_s // CHECKED_OPERATIONS_PER_S))
 
     @property
     def traces_files(self) -> bool:
