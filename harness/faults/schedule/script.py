@@ -245,11 +245,12 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         """Find the next start and the next stop. Only an event changes them, and `op` is called far more often."""
         active_kinds = self._find_kinds(("starting", "in force", "stopping"))
         injected_kinds = self._find_kinds(_INJECTED)
+        is_first = not self._find_kinds(("over", "in force"))
         starts = []
         stops = []
         for index, state in self.states.items():
             if state.stage == "waiting" and not self._is_blocked(index, active_kinds):
-                start_ns = self._find_start_ns(index)
+                start_ns = self._find_start_ns(index, is_first=is_first)
                 if start_ns is None:
                     continue
                 start_ns = max(start_ns, state.not_before_ns)
@@ -301,7 +302,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
             return fault.kind in active_kinds
         return bool(active_kinds)
 
-    def _find_start_ns(self, index: int) -> int | None:
+    def _find_start_ns(self, index: int, *, is_first: bool) -> int | None:
         """Return when a fault starts, unless an event changes that; None while it waits for an event."""
         fault = self.faults[index]
         state = self.states[index]
@@ -317,7 +318,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         if state.previous is not None:
             return self._find_start_after(self.states[state.previous], fault)
         start_ns = self._find_start_after_recovery(fault) if fault.scenario else to_ns(fault.at_s)
-        is_first_sampled = self.keeps_pauses and not fault.scenario and not self._find_kinds(("over", "in force"))
+        is_first_sampled = self.keeps_pauses and not fault.scenario and is_first
         if is_first_sampled and self.waits_for_audit:
             start_ns = max(start_ns, self.pace.wait_max_ns)  # the replicas do not show a write yet
         if self.unready_ns is None:
