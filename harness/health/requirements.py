@@ -121,7 +121,7 @@ def _find_rare_successes(run: RecordedRun) -> Iterator[CoverageGap]:
     operations = run.operations
     undisturbed = np.ones(len(operations), dtype=bool)
     for fault in run.faults:
-        undisturbed &= (operations.invoke < fault.start_index) | (operations.invoke > get_stop_index(fault))
+        undisturbed[operations.find_invoked(fault.start_index, get_stop_index(fault))] = False
     for code in operations.function_codes():
         f = operations.fs[code]
         tried = (operations.f == code) & ~run.final
