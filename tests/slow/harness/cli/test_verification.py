@@ -39,3 +39,16 @@ def test_reports_that_take_too_long_do_not_cost_the_verdict_of_a_stored_run(tmp_
     output = capsys.readouterr()
     assert output.out.startswith("VALID")
     assert "No time was left to write the reports" in output.err
+
+
+def test_interrupting_the_reports_loses_nothing(tmp_path, monkeypatch, capsys):
+    def interrupt(run, result):
+        raise KeyboardInterrupt
+
+    with monkeypatch.context() as patched:
+        patched.setattr(saving, "write_reports", interrupt)
+        assert main(["run", "--time-limit", "1", "--seed", "1", "--store", str(tmp_path), "--nemesis", "none"]) == 130
+    assert "The verdict is VALID. Writing the reports." in capsys.readouterr().err
+    assert list(tmp_path.glob("latest/certificates/*.json"))
+    assert main(["show", str(tmp_path / "latest"), "--format", "files"]) == 0
+    assert (tmp_path / "latest/report.html").is_file()
