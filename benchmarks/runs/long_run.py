@@ -3,7 +3,8 @@
     .venv/bin/python benchmarks/runs/long_run.py [--operations 274000] [--faults 419] [--violation]
 
 The run is generated (`_etcd_run.py`), so no Docker is needed. To measure another checkout on the same run, start this
-file with that checkout's Python.
+file with that checkout's Python. At the default size, commit 6208eb28 took 193 s of CPU time and 1,186 MiB.
+docs/explanation/performance.md has the current results.
 """
 
 from __future__ import annotations
