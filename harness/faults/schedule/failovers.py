@@ -200,5 +200,5 @@ class _Sampler:
         jump = replace(jump, offset_ms=skew.sign * round(1000 * offset_s))
         if skew.comes_first or self._kind != "partition":  # a paused or killed server does not read its clock
             first, *later = faults
-            return [jump, replace(first, at_s=self._maker.elections(0.3, 0.6)), *later]
+            return [jump, replace(first, cue="started", at_s=self._maker.elections(0.3, 0.6)), *later]
         return [*faults, jump]

@@ -6,6 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from splitbrain.generator.context import ThreadContext
+from splitbrain.harness.faults.schedule.failovers import SKEWS, sample_failovers
 from splitbrain.harness.faults.schedule.pacing import RESTED_WRITES
 from splitbrain.harness.faults.schedule.recording import build_exact_plan
 from splitbrain.harness.faults.schedule.scenarios import SCENARIOS, list_feasible, sample_scenarios
@@ -18,6 +19,7 @@ from splitbrain.history.profile import learn_profile
 from splitbrain.interfaces.lifecycle import Lifecycle
 from splitbrain.interfaces.system import System
 from splitbrain.plan import Plan
+from splitbrain.plan.groups import Group
 from splitbrain.plan.plan import Service
 from splitbrain.plan.script import PlannedFault, Trigger
 from splitbrain.randomness.streams import Streams
@@ -235,3 +237,17 @@ def test_a_fault_waits_for_its_writes_only_as_long_as_an_election_may_take(elect
     fault = PlannedFault(kind="kill", target="leader", scenario="one", duration_s=0.0, until="lagged", writes=10)
     [window] = FakeCluster(election_s=election_s).run([fault], 60.0)
     assert (window.stop_ns - window.start_ns) / 1e9 == pytest.approx(duration_s, abs=0.35)
+
+
+@pytest.mark.parametrize("skew", SKEWS[:3])
+def test_the_failover_schedule_never_stalls(skew, monkeypatch):
+    """Some scenarios come only after minutes. One whose faults wait for each other would be the last of its run."""
+    monkeypatch.setattr("splitbrain.harness.faults.schedule.failovers.SKEWS", [skew])
+    plan = Plan(nemesis=("partition", "clock-skew"), time_limit_s=300, groups={"etcd": Group(role="coordinator")})
+    faults = sample_failovers(plan, Lifecycle(), Streams(1).stream("schedule"), keeps_data=True)
+    one_of_each = {fault.scenario.partition("#")[0]: fault.scenario for fault in faults}
+    assert "splits" in one_of_each
+    for scenario in one_of_each.values():
+        planned = [fault for fault in faults if fault.scenario == scenario]
+        windows = FakeCluster(election_s=0.3).run(planned, 30.0)
+        assert [window.stop_ns is not None for window in windows] == [True] * len(planned), scenario
