@@ -21,6 +21,8 @@ PHASE_TIMEOUTS_S: Final = {
 }
 MAIN_PHASE_SLACK_S: Final = 120.0
 """Added to the deadline of the main phase, for faults and operations that are still in progress at its end."""
+FINAL_READS_SHARE: Final = 0.25
+"""The final reads of a long run may take this fraction of its time limit, since they read back most of its keys."""
 FAULT_S: Final = 60.0
 """Deadline for injecting or healing one fault, unless servers may take long to stop."""
 READY_GRACE_S: Final = 5.0

@@ -20,6 +20,7 @@ from splitbrain.harness.faults.schedule.script import FaultScript
 from splitbrain.harness.faults.targets import SPARED, VOTER
 from splitbrain.harness.planning.test import Test
 from splitbrain.harness.runs.controls import Controls
+from splitbrain.harness.runs.deadlines import FINAL_READS_SHARE
 from splitbrain.harness.runs.run_clients import find_unsupported_operations
 from splitbrain.history.final_responses import any_final_read_succeeded
 from splitbrain.history.op import FINAL_READS_TIMED_OUT, NEMESIS, Op
@@ -65,7 +66,7 @@ class PlanDriver:
             reads = run.test.workload.final_reads(plan, events)
 
         time_is_up = asyncio.Event()
-        limit_s = FINAL_READS_S + run.test.workload.limit_waiting_s(plan)
+        limit_s = max(FINAL_READS_S, FINAL_READS_SHARE * plan.time_limit_s) + run.test.workload.limit_waiting_s(plan)
         reason = f"they were stopped after {limit_s:g} s"
 
         def stop_if_dead() -> None:

@@ -71,6 +71,7 @@ def test_final_reads_that_never_end_are_stopped(monkeypatch):
             return repeat(Op(f="read", key="k0"))
 
     monkeypatch.setattr(driver, "FINAL_READS_S", 0.2)
+    monkeypatch.setattr(driver, "FINAL_READS_SHARE", 0)
     run = run_plan(PLAN, system=FakeTables(replicated=True), workload=Endless())
     assert [op.f for op in run.history.events if op.f not in OBSERVATIONS][-1] == FINAL_READS_TIMED_OUT
     assert run.result.outcome == "valid"

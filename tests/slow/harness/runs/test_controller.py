@@ -399,6 +399,7 @@ async def hang(_client, _op):
 def test_faults_are_healed_at_the_time_limit_while_clients_still_wait(make_controller, monkeypatch):
     monkeypatch.setattr(FakeClient, "invoke", hang)
     monkeypatch.setattr("splitbrain.harness.runs.driver.FINAL_READS_S", 0.1)
+    monkeypatch.setattr("splitbrain.harness.runs.driver.FINAL_READS_SHARE", 0)
     controller = make_controller(nemesis=("kill",), interval_s=0.05, duration_s=30.0, op_timeout_s=1.5, concurrency=2)
     controller.execute()
     completions = [op.f for op in controller.controls.recorder.events if op.type != "invoke"]
