@@ -113,9 +113,9 @@ def _unplanned_kills(run: CheckedRun) -> Iterator[Exemption]:
 def _lost_majority(run: CheckedRun) -> Iterator[Exemption]:
     """If half the nodes may stay down in the end, limits on availability do not apply from the first damage on."""
     exits = () if run.servers is None else run.servers.exits or ()
-    nodes = run.plan.node_names()
+    nodes = run.plan.all_node_names()
     down = [node for node in nodes if may_stay_down(node, run.faults, exits)]
-    if leaves_no_majority(down, nodes):
+    if leaves_no_majority(down, run.plan):
         kinds = {anomaly.name for anomaly in run.anomalies if anomaly.guarantee == "availability"}
         damaging = [fault for fault in run.faults if fault.facts.damage != "none" or fault.facts.voids_guarantees]
         from_ns = min((fault.start_ns for fault in damaging), default=0)

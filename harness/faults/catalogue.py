@@ -107,6 +107,7 @@ def validate_names(plan: Plan) -> None:
         name: role for name, (_, role) in GROUP_TARGETS.items()
     }
     listed = [name for fault in plan.faults or () for name in (fault.target, fault.partition)]
+    listed += [custom.target for custom in plan.list_custom_faults().values()]
     for name in (plan.target, plan.partition, *listed):
         if name in needed_roles and not plan.has_role(needed_roles[name]):
             raise PlanError(f'{name} needs a group with role = "{needed_roles[name]}" in the plan.')

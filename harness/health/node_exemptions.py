@@ -16,6 +16,8 @@ from splitbrain.base.words import join_words
 from splitbrain.history.faults import FaultWindow
 from splitbrain.history.functions import ACCESSES
 from splitbrain.history.servers import CLUSTER, ServerExit
+from splitbrain.plan import Plan
+from splitbrain.plan.groups import number_nodes
 
 SERVER_EXIT: Final = "server-exit"
 SERVER_NOT_BACK: Final = "server-not-back"
@@ -79,23 +81,20 @@ def may_stay_down(node: str, faults: Sequence[FaultWindow], exits: Sequence[Serv
 
 
 def find_probe_exemption(
-    probe: str, node: str, nodes: Sequence[str], faults: Sequence[FaultWindow], exits: Sequence[ServerExit]
+    probe: str, node: str, plan: Plan, faults: Sequence[FaultWindow], exits: Sequence[ServerExit]
 ) -> Exemption | None:
     """Return the exemption for a probe that fails on a node or on the CLUSTER; None if the probe must pass.
 
     Damage to a minority makes a cluster-wide outage only unclear. The other nodes could serve, but few systems
     guarantee that a leader with a damaged disk steps down.
-
-    Args:
-        nodes: All nodes of the cluster.
     """
-    down = [name for name in nodes if may_stay_down(name, faults, exits)]
+    down = [name for name in plan.all_node_names() if may_stay_down(name, faults, exits)]
     reason = f"{join_words(down)} may stay down after the faults" if down else ""
     if node in down:
         return Exemption(reason=reason)
     if probe not in ACCESSES:
         return Exemption(reason=reason) if down and node == CLUSTER else None
-    if leaves_no_majority(down, nodes):
+    if leaves_no_majority(down, plan):
         return Exemption(reason=reason)
     if down and node == CLUSTER:
         return Exemption(reason=reason, effect="unclear")
@@ -105,9 +104,10 @@ def find_probe_exemption(
     return None
 
 
-def leaves_no_majority(lost: Collection[str], nodes: Collection[str]) -> bool:
-    """Whether the nodes that remain without the lost ones are at most half of all."""
-    return 2 * len(lost) >= len(nodes)
+def leaves_no_majority(lost: Collection[str], plan: Plan) -> bool:
+    """Whether at most half of the replicas, or of the nodes of a group, remain without the lost ones."""
+    sets = [plan.node_names(), *number_nodes(plan.list_groups(), plan.nodes).values()]
+    return any(2 * sum(node in lost for node in nodes) >= len(nodes) for nodes in sets)
 
 
 def _list_node_exemptions(faults: Sequence[FaultWindow], exits: Sequence[ServerExit]) -> list[Exemption]:

@@ -124,7 +124,7 @@ def list_timed_out(run: RecordedRun) -> list[ProbeResult]:
 
 
 def _find_exemption(probe: str, node: str, run: RecordedRun) -> Exemption | None:
-    return find_probe_exemption(probe, node, run.plan.node_names(), run.faults, run.exits)
+    return find_probe_exemption(probe, node, run.plan, run.faults, run.exits)
 
 
 def _select(run: RecordedRun, *rulings: ProbeStatus) -> list[ProbeResult]:
@@ -267,7 +267,7 @@ def _is_exempt(series: Series, period: HealedPeriod, run: RecordedRun) -> bool:
         for each in run.exits
         if each.noticed_s < period.end_s
     ]
-    return find_probe_exemption(series.access, series.node, run.plan.node_names(), faults, exits) is not None
+    return find_probe_exemption(series.access, series.node, run.plan, faults, exits) is not None
 
 
 def _report_overrun(kind: AnomalyKind, sentence: str, limit: Limit, node: str = CLUSTER) -> Anomaly:

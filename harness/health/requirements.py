@@ -30,7 +30,7 @@ from splitbrain.harness.health import replicas
 from splitbrain.harness.health.activity import FIX_ERRORS, Activity
 from splitbrain.harness.health.crashes import warn_of_crashes
 from splitbrain.harness.health.exits import describe_exit_status
-from splitbrain.harness.health.node_exemptions import find_exit_exemption
+from splitbrain.harness.health.node_exemptions import find_exit_exemption, leaves_no_majority
 from splitbrain.harness.health.recorded_run import (
     ADVICE_RERUN,
     FINAL_READ_FUNCTIONS,
@@ -331,8 +331,7 @@ def _spares_a_majority(fault: FaultWindow, run: RecordedRun) -> bool:
 def _leave_a_majority(simultaneous: Sequence[FaultWindow], run: RecordedRun) -> bool:
     affected_nodes = {node for other in simultaneous for node in other.nodes}
     has_many_sides = any(len(other.sides) > 2 for other in simultaneous)
-    are_spared = (2 * len(affected_nodes.intersection(nodes)) < len(nodes) for nodes in run.plan.list_quorums())
-    return all(are_spared) and not has_many_sides
+    return not leaves_no_majority(affected_nodes, run.plan) and not has_many_sides
 
 
 def _has_served_during(fault: FaultWindow, run: RecordedRun) -> bool:

@@ -55,8 +55,9 @@ def choose_other_kinds(test: Test, fields: Collection[str], offered: Set[str]) -
     """
     if any(name in fields for name in ("nemesis", "faults", "scenarios")):
         return ()
-    if tables := test.plan.list_command_tables():
-        return tuple(tables)
+    tables = tuple(test.plan.list_command_tables())
+    if tables and (test.plan.custom_faults or "net" not in offered):
+        return tables
     return CLIENT_KINDS if offered == {CLIENTS} and not test.clients.why_no_proxy else ()
 
 
@@ -79,6 +80,15 @@ def with_default_faults(test: Test, available: Collection[str]) -> Plan:
     used_kinds = {kind for name in scenarios for kind in SCENARIOS[name].kinds}
     nemesis = tuple(kind for kind in kinds if kind in used_kinds)
     return replace(plan, scenarios=scenarios, nemesis=nemesis, combine=True)
+
+
+def with_command_faults(test: Test, fields: Collection[str]) -> Plan:
+    """Add the plan's switchover and membership change to its default faults. Each type must then occur."""
+    tables = test.plan.list_command_tables()
+    if not tables or any(name in fields for name in ("nemesis", "faults", "scenarios")):
+        return test.plan
+    kinds = dict.fromkeys([*tables, *drop_unrequested_kills(test, test.plan.nemesis, fields)])
+    return replace(test.plan, nemesis=tuple(kinds), scenarios=(), combine=test.plan.combine and "combine" in fields)
 
 
 def with_failovers(test: Test, fields: Collection[str]) -> Plan:

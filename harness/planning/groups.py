@@ -66,7 +66,7 @@ def with_services(plan: Plan, selection: Selection, surveyed: Sequence[Service])
         return replace(plan, services=_build_services(plan) if groups else UNSET)
     if not groups and _are_replicas_called(selection, surveyed):
         others = dict.fromkeys(service.name for service in surveyed if not service.is_called)
-        # Some of them may be no coordinators at all, so their exits must not be findings.
+        # Some may not be coordinators, so their exits must not be findings.
         groups = {INFERRED_GROUP: Group(role=COORDINATOR, service=",".join(others), may_exit=True)}
         surveyed = [each if each.is_called else replace(each, group=INFERRED_GROUP) for each in surveyed]
     names = [service.group for service in surveyed]

@@ -31,6 +31,7 @@ from splitbrain.harness.planning.default_faults import (
     choose_other_kinds,
     drop_unrequested_kills,
     names_faults,
+    with_command_faults,
     with_default_faults,
     with_failovers,
 )
@@ -134,9 +135,11 @@ def _choose_faults(test: Test, fields: Fields, survey: Survey) -> Plan:
     """Return the test's plan with the default faults, unless the user's fields or the system's defaults name some."""
     if kinds := choose_other_kinds(test, fields, survey.capabilities):
         return msgspec.structs.replace(test.plan, nemesis=kinds, scenarios=())
-    if not names_faults({*fields, *test.system.defaults}):
-        return with_default_faults(test, survey.faults)
-    return msgspec.structs.replace(test.plan, nemesis=drop_unrequested_kills(test, test.plan.nemesis, fields))
+    if names_faults({*fields, *test.system.defaults}):
+        plan = msgspec.structs.replace(test.plan, nemesis=drop_unrequested_kills(test, test.plan.nemesis, fields))
+    else:
+        plan = with_default_faults(test, survey.faults)
+    return with_command_faults(replace(test, plan=plan), fields)
 
 
 def _count_nodes(selection: Selection, surveyed: int) -> int:

@@ -113,7 +113,7 @@ def shuffle_followers(context: FaultContext, view: ClusterView) -> list[str]:
     services = context.plan.find_services()
     service = services.get(view.leader or "")
     followers = [node for node in context.cluster.nodes if node != view.leader]
-    if service is not None:  # an application is not a follower of its database
+    if service is not None and context.plan.is_application:  # an application is not a follower of its database
         followers = [node for node in followers if services[node].is_called == service.is_called]
     context.random.shuffle(followers)
     return sorted(followers, key=lambda node: node in view.disturbed)

@@ -82,6 +82,7 @@ def fill_placeholders(command: str, node: Node, nodes: Sequence[Node]) -> str:
     """
     if all(other.name != node.name for other in nodes):
         nodes = node.members.nodes  # those of its own group
+        reject_unknown_ports(node.name, command, node.ports)
     parts = []
     position = 0
     for placeholder in _find_placeholders(command):

@@ -171,6 +171,8 @@ def configuration_of(plan: Plan) -> RunConfiguration:
         if bound is not None:
             settings[name] = bound
     settings.update(plan.world)
+    for name, group in plan.list_groups().items():
+        settings[f"groups.{name}"] = f"{group.nodes} of {_shorten_image(group.image) or group.service or name}"
 
     system_name, _, _version = short_name(plan.system).partition("@")
     # Sort as the index does. Otherwise the configuration's key would change when it is stored.
@@ -214,6 +216,8 @@ def variant_of(plan: Plan) -> dict[str, Setting]:
     image = unprefix_options(plan.options, plan.on).get("image")
     if image:
         variant["image"] = image
+    for name, group in plan.list_groups().items():
+        variant |= {f"groups.{name}.{field}": value for field, value in group.list_options().items()}
     return dict(sorted(variant.items()))
 
 

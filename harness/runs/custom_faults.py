@@ -122,7 +122,8 @@ def check_fault_commands(test: Test) -> None:
             raise PlanError(f"The fault {name} runs commands, so it cannot run in the simulation: choose another --on.")
         _check_table(name if name in COMMAND_TABLES else f"custom_faults.{name}", table, test)
     for name, custom in plan.list_custom_faults().items():
-        if custom.on == "host" and not custom.heal.strip():
+        is_lasting = custom.effect in SPARES_SERVERS and custom.effect != "fails over"  # no restart would heal it
+        if (custom.on == "host" or is_lasting) and not custom.heal.strip():
             raise PlanError(
                 f"""custom_faults.{name} needs the command 'heal'. If there is nothing to undo: heal = "true"."""
             )
@@ -196,8 +197,9 @@ class CommandFault:
         began_s = asyncio.get_running_loop().time()
         deadline_s = began_s + custom.timeout_s
         failure = await self._record_and_inject(nodes, deadline_s)
+        exited = Evidence(f"`inject` ended the server of {' '.join(nodes)}", proven=True)
         if await self._have_exited(nodes, began_s):  # `inject` may have died with them, and `verify` cannot run
-            return Evidence(f"`inject` ended the server of {' '.join(nodes)}", proven=True)
+            return exited
         if failure:
             return Evidence(f"`inject` {failure}", proven=False)
         if not custom.verify:
@@ -206,6 +208,8 @@ class CommandFault:
         if failure := await await_verification(
             self._fill(custom.verify, nodes), deadline_s, lambda status: status == 0
         ):
+            if await self._have_exited(nodes, began_s):  # a graceful shutdown takes a while
+                return exited
             return Evidence(f"`inject` succeeded, but after {custom.timeout_s:g} s `verify` {failure}", proven=False)
         return Evidence("`inject` and `verify` succeeded", proven=True)
 

@@ -215,7 +215,7 @@ class Recovery:
         """An unclear failure makes the run untested, so the probe first gets the time for an ordinary recovery."""
         run = self._run
         exits = run.servers.list_exits() or ()
-        exemption = find_probe_exemption(probe.name, node, run.test.plan.node_names(), self._faults, exits)
+        exemption = find_probe_exemption(probe.name, node, run.test.plan, self._faults, exits)
         if exemption is None:
             return False
         return exemption.effect == "expected" or run.now_s() >= self._began_s + run.servers.recovery_s

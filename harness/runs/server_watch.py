@@ -129,7 +129,7 @@ class ServerWatch:
     @property
     def lacks_majority(self) -> bool:
         """Whether so many servers are dead that the others need not serve."""
-        return any(leaves_no_majority(self.dead.intersection(nodes), nodes) for nodes in self._test.plan.list_quorums())
+        return leaves_no_majority(self.dead, self._test.plan)
 
     def find_unexpected_exit(self, events: Sequence[Op]) -> ServerExit | None:
         """Return the first exit that is a violation, based on the history so far."""
@@ -257,7 +257,7 @@ class ServerWatch:
 
     async def _is_any_node_starting(self) -> bool:
         """Whether a server runs without exiting, but is not ready yet. Its peers may exit until it is."""
-        for node in self._cluster.nodes:
+        for node in self._cluster.all_nodes:
             may_be_starting = node not in self.dead and not self.keeps_exiting(node)
             if may_be_starting and not await self._system.is_node_ready(self._cluster, node):
                 return True

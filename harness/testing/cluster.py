@@ -239,7 +239,7 @@ class DrivenCluster:
         node, *others = expand_service(name, plan)
         if others:
             raise UsageError(f"The service {name} has several nodes; specify one of {', '.join([node, *others])}.")
-        if node not in self.nodes:
+        if node not in plan.all_node_names():
             known = [f"{each} ({service.name})" for each, service in plan.find_services().items()] or self.nodes
             raise UsageError(f"There is no node {name!r}; the cluster has {', '.join(known)}.")
         return node

@@ -72,6 +72,7 @@ _PLACES: Final = (
     r"""(?<![\w-])(?:-[fksSLv]*u[ =]?|--user[ =])['"]?(?![\w.-]+:\d{1,5}(?!\S))[\w.@-]+:(?!//)(?P<bare>[^\s'";|&]+)""",
     r"\b(?:mysql|mariadb)[\w-]*(?: [^\n;|&]*?)? -p(?!ort\b)" + _VALUE,  # mysql -pX
     r"\b(?:redis|valkey)-cli(?: [^\n;|&]*?)? -a +" + _VALUE,  # redis-cli -a X
+    r"sentinel auth-pass +\S+ +" + _VALUE,  # sentinel auth-pass mymaster X
     r"\b(?:mongosh|mongo|cqlsh|sshpass)(?: [^\n;|&]*?)? -p +" + _VALUE,  # mongosh -p X
     r"""(?i:authorization[:=] *(?>(?:[a-z]+ +)?))(?P<bare>[^\s'"\\]+)""",  # Authorization: Bearer X, or another scheme
     # In these places, `is_credential_name` decides.

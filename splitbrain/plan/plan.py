@@ -20,7 +20,7 @@ from splitbrain.base.errors import PlanError, find_closest_name, suggest_name
 from splitbrain.base.memory import read_bounded
 from splitbrain.base.system_files import short_name
 from splitbrain.base.words import name_services
-from splitbrain.plan.groups import APPLICATION, COORDINATOR, Group, map_nodes, number_nodes
+from splitbrain.plan.groups import APPLICATION, COORDINATOR, Group, map_nodes
 from splitbrain.plan.paths import resolve_paths
 from splitbrain.plan.script import PlannedFault, PlannedOp
 
@@ -314,10 +314,6 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
     def list_nodes(self, role: str) -> tuple[str, ...]:
         """Return the coordinators, or the nodes of the application's group."""
         return tuple(node for node, group in self.find_node_groups().items() if group.role == role)
-
-    def list_quorums(self) -> list[tuple[str, ...]]:
-        """Return the replicas, and the nodes of each group. The cluster may need a majority of each to serve."""
-        return [self.node_names(), *number_nodes(self.list_groups(), self.nodes).values()]
 
     def has_role(self, role: str) -> bool:
         """Whether one of the groups has this role."""

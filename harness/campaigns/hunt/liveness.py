@@ -305,7 +305,7 @@ def _can_restart(test: Test) -> bool:
 def _have_targeted_half(faults: Iterable[FaultWindow], plan: Plan) -> bool:
     """The faults need not overlap, since a node may not have rejoined before the next one."""
     nodes = {node for fault in faults for node in fault.nodes or plan.node_names()}
-    return leaves_no_majority(nodes, plan.node_names())
+    return leaves_no_majority(nodes, plan)
 
 
 def _is_durable(test: Test, run: RecordedRun) -> bool:

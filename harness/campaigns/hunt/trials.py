@@ -52,7 +52,7 @@ QUORUM_TARGETS: Final = {"leader": 4.0, VOTER: 3.5, "all": 1.0, "followers": 0.5
 """The weight of each target, in a cluster without and with a majority."""
 NODE_TARGETS: Final = ("leader", "one", VOTER, SAME_NODE)
 SHAPES: Final = {"auto": 4.0, "mute": 2.0, "deaf": 1.0, "bridge": 0.5}
-COORDINATOR_SHAPES: Final = {FROM_COORDINATORS: 3.0, FROM_REPLICAS: 2.0}
+SHAPES_WITH_COORDINATORS: Final = {FROM_COORDINATORS: 3.0, FROM_REPLICAS: 2.0}
 ELECTIONS: Final = {(0.02, 0.4): 3.0, (0.4, 1.5): 2.0, (1.5, 6.0): 0.3}
 """The weight of each range of fixed durations, in election times."""
 FEW_WRITES: Final = (3, BRIEF_LAG_WRITES)
@@ -106,7 +106,7 @@ class Trials:
         self._recovery_s = profile.recovery_s
         self._random = random
         self._has_quorum = plan.can_elect and not plan.is_application
-        self._shapes = SHAPES | (COORDINATOR_SHAPES if plan.has_role(COORDINATOR) else {})
+        self._shapes = SHAPES | (SHAPES_WITH_COORDINATORS if plan.has_role(COORDINATOR) else {})
         self._maker = FaultMaker(max(ELECTION_S_MIN, profile.election_s), random, plan.nodes)
         self._crash_maker = FaultMaker(SINGLE_NODE_UNIT_S, random) if plan.nodes == 1 else self._maker
         traced = choice.add("crash_phase", choice.crash_phase or SERVING) if plan.watch_files else choice

@@ -1,7 +1,7 @@
 """Clock skew in the user's containers, by the method that Docker runs use (`node_image/process_clocks.py`).
 
 Limitations: a container that restarts has the right time again. A process that was skewed keeps our clock functions,
-with an offset of zero, until it exits.
+with an offset of zero, until it exits. A container with Compose's `pid:` is never skewed.
 """
 
 from __future__ import annotations
@@ -12,7 +12,6 @@ from collections.abc import Mapping
 
 from docker import DockerClient
 
-from splitbrain.base.errors import InfrastructureError
 from splitbrain.base.undo_log import Change, UndoLog
 from splitbrain.harness.environments.compose import undo
 from splitbrain.harness.environments.compose.clock_helper import ClockHelper
@@ -86,14 +85,11 @@ class _Clock:
             self._helper = None
 
     def _find_helper(self) -> ClockHelper | None:
-        """Return the helper, or a new one if the container has restarted; None while the container is stopped."""
+        """Return the helper, or a new one if the container has restarted; None if it cannot have one now."""
         details = self._container.inspect()
         state = details["State"]
         if details["HostConfig"]["PidMode"] not in ("", "private"):
-            node = self._container.node
-            raise InfrastructureError(
-                f"{node}: its container shares processes (`pid:`), so it has no clock of its own."
-            )
+            return None  # the skew would reach other containers, or the whole machine
         is_up = state["Running"] and not state["Restarting"]
         if not is_up or state["StartedAt"] != self._started_at:
             self.close()

@@ -42,7 +42,9 @@ class TriggerMonitor(Monitor):
             if plan.traces_files:
                 await stack.enter_async_context(counting_file_calls(run.cluster, node_phases, run.file_operations))
             if run.cluster.files is not None:
-                await stack.enter_async_context(self._create_crash_points(triggers).armed(run.cluster.nodes))
+                named = {fault.after.node for fault in plan.faults or () if fault.after is not None}
+                nodes = [*run.cluster.nodes, *sorted(named.intersection(run.cluster.group_roles))]
+                await stack.enter_async_context(self._create_crash_points(triggers).armed(nodes))
             yield
         if plan.traces_files:
             with suppress(StoreError):  # a full disk must not prevent the final reads

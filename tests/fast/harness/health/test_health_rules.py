@@ -65,7 +65,9 @@ def test_a_damaged_node_must_serve_once_it_has_started_after_the_repair():
 def test_the_exemptions_of_a_damaged_node_a_healthy_node_and_the_cluster(down, probe, effects):
     for damage in ("permanent", "until restarted"):
         faults = [make_fault((node,), damage=damage) for node in NODES[:down]]
-        found = [find_probe_exemption(probe, node, NODES, faults, ()) for node in ("n1", "n4", CLUSTER)]
+        found = [
+            find_probe_exemption(probe, node, Plan(nodes=len(NODES)), faults, ()) for node in ("n1", "n4", CLUSTER)
+        ]
         assert [each and each.effect for each in found] == effects
 
 

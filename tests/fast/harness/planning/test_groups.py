@@ -13,12 +13,14 @@ from splitbrain.harness.faults.schedule.failovers import sample_failovers
 from splitbrain.harness.faults.schedule.sampling import sample_faults
 from splitbrain.harness.faults.targets import ClusterView
 from splitbrain.harness.health.crashes import mark_unprovoked_crashes
+from splitbrain.harness.health.node_exemptions import leaves_no_majority
 from splitbrain.harness.health.recorded_run import RecordedRun
 from splitbrain.harness.health.requirements import REQUIREMENTS
 from splitbrain.harness.planning.groups import check_groups
 from splitbrain.harness.planning.resolve import Survey, resolve
 from splitbrain.harness.planning.selection import select
 from splitbrain.harness.products.placeholders import fill_placeholders
+from splitbrain.harness.publishing.records import variant_of
 from splitbrain.history import Header, History
 from splitbrain.history.op import LEADER_SEEN, NEMESIS, Op
 from splitbrain.history.servers import ServerExit, Servers
@@ -72,8 +74,9 @@ def test_a_stored_plan_resolves_to_itself():
     assert resolve(select(stored), Survey()).plan == plan
 
 
-def test_the_password_of_a_group_is_not_stored():
-    stored = on_docker({"etcd": ETCD | {"server_env": "ROOT_PASSWORD=hunter2hunter2"}}).plan.to_json()
+@pytest.mark.parametrize("arguments", ["--password hunter2hunter2", "--sentinel auth-pass m hunter2hunter2"])
+def test_the_password_of_a_group_is_not_stored(arguments):
+    stored = on_docker({"etcd": ETCD | {"server_args": arguments}}).plan.to_json()
     assert b"hunter2" not in stored
     with pytest.raises(PlanError, match=r"password in groups\.etcd is masked"):
         resolve(select(msgspec.json.decode(stored)), Survey())
@@ -177,6 +180,23 @@ def test_each_schedule_waits_for_a_failover_and_reaches_the_coordinators(nodes, 
     assert (faults[0].target, faults[0].partition, faults[0].until) == ("leader", "auto", "served")
     assert {"from-coordinators", "from-replicas", "no-quorum"} < {fault.partition for fault in faults}
     assert {"kill", "clock-skew"} <= {fault.kind for fault in faults if fault.target == "one-coordinator"}
+
+
+def test_the_replicas_and_each_group_need_their_own_majority():
+    plan = on_docker().plan
+    assert not leaves_no_majority(["n1", "n4"], plan)
+    assert leaves_no_majority(["n4", "n5"], plan)
+
+
+def test_the_index_tells_the_images_of_a_group_apart():
+    assert variant_of(on_docker().plan) != variant_of(on_docker({"etcd": ETCD | {"image": "etcd:4"}}).plan)
+
+
+def test_a_switchover_is_added_to_the_default_faults():
+    selection = select({"switchover": {"command": "promote"}, "options": {"image": "db", **CLIENT}})
+    plan = resolve(selection, Survey(capabilities=frozenset({"net"}))).plan
+    assert {"switchover", "partition", "clock-skew"} <= set(plan.nemesis)
+    assert plan.failovers
 
 
 def test_only_an_application_may_exit():
