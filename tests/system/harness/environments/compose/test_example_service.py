@@ -38,3 +38,17 @@ def test_only_a_retry_without_its_key_duplicates_an_item(tmp_path, mistake, code
         counterexample = json.loads((tmp_path / "latest" / "counterexample.json").read_text())
         assert counterexample["groups"][0]["name"] == "duplicate-element"
         assert "app → db" in counterexample["disturbed"][0]
+
+
+@pytest.mark.x86_64
+def test_the_sentinel_example_has_a_split_brain(tmp_path):
+    variables = {"COMPOSE_PROJECT_NAME": f"sentinel-{os.getpid()}"}
+    with connect() as client:
+        variables["BASE"] = LOCAL_BASE if client.images.list(LOCAL_BASE) else ""
+    run = partial(subprocess.run, cwd=EXAMPLE.with_name("sentinel"), env=os.environ | variables, timeout=600)
+    command = [sys.executable, "-m", "splitbrain", "run", "plan.toml", "--rate", "50", "--store", str(tmp_path)]
+    try:
+        run([*COMPOSE, "up", "--detach", "--build"], check=True)
+        assert "Split brain" in run(command, capture_output=True, text=True).stdout
+    finally:
+        run([*COMPOSE, "down", "--volumes", "--rmi", "local", "--timeout", "0"])
