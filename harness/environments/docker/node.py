@@ -181,7 +181,14 @@ class DockerNode(SupervisedNode):
             except InfrastructureError as error:
                 return CompletedProcess(command, 1, b"", str(error.__cause__).encode())
 
-        return await asyncio.shield(execute())  # a cancellation must not release `_exec_lock` early
+        # A task, because a cancellation must not release `_exec_lock` early.
+        executing = asyncio.create_task(execute())
+        exit_count = len(self.exits)
+        while not executing.done():
+            if len(self.exits) > exit_count:  # the engine may never end the exec of a container that has exited
+                return CompletedProcess(command, 1, b"", b"the server has exited")
+            await asyncio.wait([executing], timeout=self.watch_s)
+        return executing.result()
 
     async def _find_missing_variables(self, program: str, command: Sequence[str]) -> dict[str, str]:
         """Return those of our environment variables that a command names, and that its container does not set."""
