@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from splitbrain.base.words import join_words
 from splitbrain.history.circumstances import ELECTING, FOLLOWER, LEADER
+from splitbrain.plan.groups import GROUP_ROLES
 from splitbrain.plan.plan import Service
 from splitbrain.reports.text import LABEL_LIMIT, NOTE_LIMIT, SENTENCE_LIMIT, TEXT_LIMIT, sanitize
 from splitbrain.verdicts.fault_facts import FaultFacts, find_facts, name_fault
@@ -133,11 +134,12 @@ def _list_untargeted_services(result: Result) -> list[str]:
 def _list_untargeted_roles(result: Result) -> Iterator[_Omission]:
     """Yield the roles and phases that no fault targeted; nothing if the system does not report its leader."""
     hits = [cell for cell in result.coverage if cell.count]
-    if not hits or result.plan.get("nodes") == 1:
+    on_groups = {fault.kind for fault in result.faults if not set(fault.roles).isdisjoint(GROUP_ROLES)}
+    if not (hits or on_groups) or result.plan.get("nodes") == 1:
         return
     if any(fault.crash_point or not fault.roles for fault in result.faults):
         return  # a crash point fires before the nodes can be queried for their roles
-    kinds = {cell.kind for cell in hits}
+    kinds = {cell.kind for cell in hits} | on_groups
     kinds_on_leader = {cell.kind for cell in hits if cell.role == LEADER}
     if not kinds_on_leader:
         yield _Omission("faults on the leader", "No fault targeted the leader.")

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from markupsafe import Markup, escape
 
-from splitbrain.base.words import format_count, format_number
+from splitbrain.base.words import format_count, format_number, join_words
 from splitbrain.history import History
 from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.plan.plan import name_system
@@ -222,6 +222,8 @@ def _list_facts(content: Content) -> Iterator[tuple[str, str]]:
 def _summarize_system(plan: Mapping[str, Any]) -> str:
     system = sanitize(name_system(str(plan.get("system")), plan.get("options", {})), LABEL_LIMIT)
     nodes = format_count(plan["nodes"], "node") if isinstance(plan.get("nodes"), int) else ""
+    if isinstance(groups := plan.get("groups"), dict) and groups:
+        nodes += f" with {sanitize(join_words(list(groups)), LABEL_LIMIT)}"
     environment = plan.get("on")
     where = (
         "simulated" if environment_traits(environment).is_simulated else f"on {sanitize(str(environment), limit=20)}"

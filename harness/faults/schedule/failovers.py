@@ -148,7 +148,7 @@ class _Sampler:
         others = self._list_others(keeps_data=keeps_data)
         covered = {self._kind, CLOCK_SKEW}
         first = []
-        for name in others:
+        for name in sorted(others, key=lambda name: bool(find_scenario(name).role)):  # the replicas come first
             if not find_scenario(name).kinds <= covered:
                 covered |= find_scenario(name).kinds
                 first.append(name)
@@ -187,7 +187,9 @@ class _Sampler:
         names = plan.scenarios or choose_scenarios(plan.nemesis, plan, keeps_data=keeps_data)
         wanted = [kind for kind in plan.nemesis if kind not in ("partition", CLOCK_SKEW)]
         others = [name for name in names if self._is_survivable(name) and SCENARIOS[name].kinds.intersection(wanted)]
-        return others + [kind for kind in wanted if not any(kind in SCENARIOS[name].kinds for name in others)]
+        # A type that the user has named must also hit the replicas, and not only a group.
+        covering = [SCENARIOS[name] for name in others if plan.scenarios or not SCENARIOS[name].role]
+        return others + [kind for kind in wanted if not any(kind in scenario.kinds for scenario in covering)]
 
     def _sample_other(self, name: str) -> SampledScenario:
         return SampledScenario(name, find_scenario(name).build(self._maker))

@@ -8,7 +8,7 @@ function drawNode(state, ctx, node, top) {
   const { palette, gutter, plotWidth, view, nodeHeight } = state;
   const middle = top + (node.versions ? NODE : nodeHeight) / 2;
   const isDown = (trouble) => ["off", "paused"].includes(trouble.condition);
-  drawName(ctx, node.node, middle, palette.soft);
+  drawName(ctx, node.service ? `${node.node} ${node.service}` : node.node, middle, palette.soft);
   ctx.fillStyle = palette.line;
   ctx.fillRect(gutter, top, plotWidth, 1);
   withClip(ctx, gutter, top, plotWidth, nodeHeight, () => {

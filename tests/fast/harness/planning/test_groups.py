@@ -180,6 +180,7 @@ def test_each_schedule_waits_for_a_failover_and_reaches_the_coordinators(nodes, 
     assert (faults[0].target, faults[0].partition, faults[0].until) == ("leader", "auto", "served")
     assert {"from-coordinators", "from-replicas", "no-quorum"} < {fault.partition for fault in faults}
     assert {"kill", "clock-skew"} <= {fault.kind for fault in faults if fault.target == "one-coordinator"}
+    assert next(fault.target for fault in faults if fault.kind == "kill") != "one-coordinator"
 
 
 def test_the_replicas_and_each_group_need_their_own_majority():
