@@ -149,7 +149,7 @@ def _validate_needs(plan: Plan, name: str, offered: Set[str], lacking: Mapping[s
             ' Add to the plan: membership = { remove = "…", add = "…" }.'
         )
     if "switchover" in missing:
-        raise PlanError(f'{plan.system} has no built-in switchover. Add to the plan: switchover = {{ command = "…" }}.')
+        raise PlanError('This system has no built-in switchover. Add to the plan: switchover = { command = "…" }.')
     if missing and kind.system and missing[0] == f"system {kind.system}":
         raise PlanError(f"The fault {name} only works with the system {kind.system}, not with {plan.system}.")
     if reason := kind.why_unavailable(lacking):

@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from splitbrain.checkers.core.wording import format_times
 from splitbrain.harness.health.exits import keep_tail
+from splitbrain.harness.health.node_exemptions import find_exit_exemption
 from splitbrain.harness.health.recorded_run import RecordedRun
 from splitbrain.history.faults import FaultWindow
 from splitbrain.history.servers import ServerExit, Servers
@@ -52,6 +53,8 @@ def warn_of_crashes(run: RecordedRun) -> Iterator[CoverageGap]:
     """Yield a warning for each service with tolerated exits."""
     for node in run.plan.list_restarted_nodes():
         exits = [each for each in run.exits if each.node == node and each.is_normal and not each.was_stopping]
+        # A command that kills the server needs no warning.
+        exits = [each for each in exits if not find_exit_exemption(replace(each, is_normal=False), run.faults)]
         if not exits:
             continue
         first = exits[0]

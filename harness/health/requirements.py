@@ -358,11 +358,13 @@ def _find_ineffective_kinds(run: RecordedRun, kinds: Sequence[str]) -> Iterator[
         missed = [fault for fault in same_kind if fault.reached is False]
         if not same_kind:
             errors = [op.error for op in run.history.fault_events if op.starts == kind and op.error]
-            why = f" ({errors[-1]})" if errors else ""
+            why = f" ({errors[-1].removeprefix('no-target: ')})" if errors else ""
             advice = "Raise --time-limit, or try another --target."
             triggers = [fault.after for fault in run.plan.faults or () if fault.kind == kind and fault.after]
             if triggers and not errors:
                 advice = f"It was due {triggers[0].describe()}. Check that trigger, or make the run longer."
+            elif errors and kind in run.plan.list_command_tables():
+                advice = f"Check the commands of {kind} in the plan."
             yield CoverageGap(f"No {noun} was injected{why}.", advice)
         elif all(fault.had_no_live_target for fault in same_kind):
             yield CoverageGap(f"Every {noun} targeted a server that had already exited.", "Try another --target.")

@@ -149,7 +149,7 @@ class CommandMembership:
             raise NotNow(f"`members` {ending.describe()}")
         listed = find_named_nodes(ending.output, list_names(self._members, self._cluster.aliases))
         if not listed:
-            raise NotNow("`members` printed the name or address of no node")
+            raise NotNow(f"`members` printed the name or address of no node, and {ending.describe()}")
         return node in listed
 
     def _describe(self, node: str, *, is_member: bool) -> str:

@@ -55,6 +55,7 @@ SYNONYMS: Final = {
     "{if-first:TEXT}": "is_first if_first bootstrap",
 }
 """For each placeholder, the names that users commonly try instead."""
+ROLE_SYNONYMS: Final = {"leader": "leader primary master", "follower": "follower candidate standby replica successor"}
 
 
 class _Placeholder(NamedTuple):
@@ -249,8 +250,9 @@ def reject_typos(flag: str, command: str) -> None:
 def reject_role_typos(field: str, command: str) -> None:
     """Like `reject_typos`, for the command of a fault."""
     for word in _find_unquoted(without_roles(command)):
-        for role in difflib.get_close_matches(word.lower(), ("leader", "follower"), n=1, cutoff=SIMILARITY_MIN):
-            raise PlanError(f"{field}: {{{word}}} is not a placeholder. Did you mean {{{role}}}?")
+        for role, names in ROLE_SYNONYMS.items():
+            if difflib.get_close_matches(word.lower(), names.split(), cutoff=SIMILARITY_MIN):
+                raise PlanError(f"{field}: {{{word}}} is not a placeholder. Did you mean {{{role}}}?")
     reject_typos(field, without_roles(command))
 
 

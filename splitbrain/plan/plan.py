@@ -555,6 +555,8 @@ def _describe_error(error: str) -> str:
         expected, actual, field = wrong_type.groups()
         if actual == "str" and re.fullmatch(r"faults(\[\d+\])?", field):  # as in `--nemesis kill`
             return "the field 'faults' lists individual faults with their times. List fault types in 'nemesis'."
+        if field in COMMAND_TABLES:
+            return f'{field!r} is a table, as in {field} = {{ {COMMAND_TABLES[field].command_fields[0]} = "…" }}.'
         return f"the field {field!r} must be {expected}, not {actual}."
     tables: dict[str, type[FaultCommands]] = {"custom_faults": CustomFault, **COMMAND_TABLES}
     own_field = re.fullmatch(r"Object (contains unknown|missing required) field `(.+?)` - at `\$\.(\w+).*`", error)

@@ -210,9 +210,7 @@ def test_a_fault_without_a_target_does_not_count():
     script.read(1, 5)
     script.event("nemesis", "invoke", "start-kill")
     script.event("nemesis", "info", "start-kill", error="no-target: nobody is leader now")
-    assert (
-        describe_gaps("faults", script, faults=("kill",)) == "No kill was injected (no-target: nobody is leader now)."
-    )
+    assert describe_gaps("faults", script, faults=("kill",)) == "No kill was injected (nobody is leader now)."
 
 
 def test_an_unverified_fault_does_not_count():
