@@ -36,7 +36,7 @@ from splitbrain.checkers.certificates import Checks
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.history import History
 from splitbrain.history.exit_reasons import FATAL_LINES, SEARCHED_LINES, is_stack_frame, make_signature
-from splitbrain.history.log_notes import EXIT_NOTE, NOTE_PREFIX
+from splitbrain.history.log_notes import DROPPED, EXIT_NOTE, NOTE_PREFIX
 from splitbrain.history.servers import CRASHED
 from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 
@@ -178,7 +178,8 @@ class LogPattern:
         lines = format_count(counts["lines"], "log line")
         files = format_count(counts["files"], "file")
         summary = f"No sign of a crash in {lines} from {files}."
-        return Verdict(checker=self.info.name, answer="valid", summary=summary, counts=counts)
+        caveat = "only the end of a long log was searched" if "truncated" in counts else ""
+        return Verdict(checker=self.info.name, answer="valid", summary=summary, counts=counts, caveat=caveat)
 
     def verify(self, _: History, verdict: Verdict) -> Checks:
         """Look up the lines that the anomalies name once more."""
@@ -195,6 +196,8 @@ class LogPattern:
             exempt_lines += _find_lines_about_damage(path)
         for number, (line, following) in enumerate(_read_ahead(path), 1):
             counts["lines"] += 1
+            if number == 1 and line.strip() == DROPPED.strip():
+                counts["truncated"] = counts.get("truncated", 0) + 1
             if number % _LINES_PER_BUDGET_CHECK == 0 and budget.spent():
                 return f"the time ran out in {relative}, line {number:,}"
             if not matcher.matches(line):

@@ -27,6 +27,7 @@ from splitbrain.harness.environments.compose.dependency_proxy import IPTABLES
 from splitbrain.harness.environments.compose.exits import LAG_S, ExitWatch
 from splitbrain.harness.environments.compose.interception import ProxyProcess
 from splitbrain.harness.environments.docker.access import has_route
+from splitbrain.harness.environments.docker.bounded_log import BoundedLog
 from splitbrain.harness.environments.docker.containers import run_labels
 from splitbrain.harness.environments.docker.engine import (
     ALREADY_IN_STATE,
@@ -56,7 +57,6 @@ HELPER_EXIT_S: Final = 10
 DISCONNECTED_S: Final = 1.0
 EVERY_EXIT: Final = range(256)
 """`Plan.list_restarted_nodes` are restarted after any exit. `health/crashes.py` decides later if it was a bug."""
-LOG_LINES: Final = 20_000
 UNUSED_ADDRESS: Final = "127.255.255.{}"
 """Stands in for the address of a stopped container, once another container has taken that."""
 
@@ -598,8 +598,11 @@ class ComposeCluster(Cluster):
         node_directory = directory / container.node
         node_directory.mkdir(parents=True, exist_ok=True)
         try:
-            log = self._client.api.logs(container.container, since=container.attached_s, tail=LOG_LINES)
-            (node_directory / "server.log").write_bytes(log)
+            pieces = self._client.api.logs(container.container, stream=True, follow=False, since=container.attached_s)
+            with contextlib.closing(BoundedLog()) as log:
+                for piece in pieces:
+                    log.append(piece)
+                log.write_to(node_directory / "server.log")
         except ENGINE_ERRORS as error:
             (node_directory / MISSING_LOG).write_text(
                 f"The log could not be read: {format_error(error)}\n", encoding="utf-8"

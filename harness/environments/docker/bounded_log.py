@@ -8,10 +8,9 @@ import tempfile
 from pathlib import Path
 from typing import Final
 
-from splitbrain.history.log_notes import NOTE_PREFIX
+from splitbrain.history.log_notes import DROPPED
 
-LOG_BYTES_MAX: Final = 64 << 20
-DROPPED: Final = f"{NOTE_PREFIX}the oldest lines of this log were dropped, because it grew too long\n".encode()
+LOG_BYTES_MAX: Final = 128 << 20
 
 
 class BoundedLog:

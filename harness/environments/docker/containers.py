@@ -49,7 +49,8 @@ CAPABILITIES: Final = ("NET_ADMIN", "SYS_PTRACE")
 HELPER_CPU_SHARES: Final = 16 * 1024
 """A container usually has 1024. Ours needs little CPU time, but faults and traced servers wait for it."""
 SPARE_DATA_DIRECTORY: Final = "/splitbrain-data"
-LOG_ROTATION: Final = {"max-size": "64m", "max-file": "1"}
+LOG_ROTATION: Final = {"max-size": "64m", "max-file": "8"}
+"""The engine keeps more than `BoundedLog` does, because only that notes when it drops lines."""
 
 
 @dataclass(frozen=True)

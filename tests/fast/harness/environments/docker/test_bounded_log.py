@@ -9,10 +9,13 @@ from typing import Any
 
 import pytest
 
+from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.environments.docker import node
 from splitbrain.harness.environments.docker.bounded_log import DROPPED, BoundedLog
 from splitbrain.harness.environments.docker.loopback import Endpoint
+from splitbrain.harness.health.log_pattern import LogPattern
 from splitbrain.harness.products import Start, System
+from splitbrain.history import Header, History
 from splitbrain.interfaces.product_protocol import Image
 
 
@@ -54,3 +57,10 @@ def test_a_short_log_is_kept_as_it_is(tmp_path: Path) -> None:
         log.append(b"down\n")
         log.write_to(tmp_path / "server.log")
     assert (tmp_path / "server.log").read_bytes() == b"up\ndown\n"
+
+
+def test_the_search_for_crashes_says_that_lines_were_dropped(tmp_path):
+    with closing(BoundedLog(max_bytes=100)) as log:
+        log.append(b"ready\n" * 100)
+        log.write_to(tmp_path / "server.log")
+    assert "only the end" in LogPattern(tmp_path).check(History(Header(), []), Budget(10)).caveat
