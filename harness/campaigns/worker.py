@@ -20,7 +20,12 @@ from splitbrain.base.errors import SplitbrainError
 from splitbrain.harness.campaigns.planned_runs import STUCK_S, InvalidPlanError, PlannedRun, WorkerContext, WorkerResult
 from splitbrain.harness.runs.audit import limit_final_audit_s
 from splitbrain.harness.runs.cpu_limit import estimate_cost_s
-from splitbrain.harness.runs.deadlines import FINAL_READS_SHARE, PHASE_TIMEOUTS_S
+from splitbrain.harness.runs.deadlines import (
+    FINAL_READS_SHARE,
+    PHASE_TIMEOUTS_S,
+    limit_healing_s,
+    limit_log_collection_s,
+)
 from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.preparation import enter_namespace
 from splitbrain.harness.runs.probes import SILENCE_S
@@ -61,6 +66,10 @@ def compute_hard_limit(planned_run: PlannedRun[Any], lifecycle: Lifecycle, phase
         seconds = 2 * plan.extended_limit_s + plan.op_timeout_s + SLOW_PHASE_S / 2
     elif phase == "quiet":
         seconds = plan.quiet_s + SILENCE_S + plan.op_timeout_s + limit_final_audit_s(lifecycle, plan.nodes)
+    elif phase == "heal":
+        seconds = limit_healing_s(plan, lifecycle)
+    elif phase == "collect logs":
+        seconds = limit_log_collection_s(plan)
     elif phase == "final reads":
         seconds = SLOW_PHASE_S + FINAL_READS_SHARE * plan.time_limit_s
     elif phase == "confirm":

@@ -126,7 +126,7 @@ class Controller:
             finally:
                 await self.test.close_clients()
                 self._enter_phase("collect logs")
-                timeout_s = deadlines.PHASE_TIMEOUTS_S["collect logs"]
+                timeout_s = deadlines.limit_log_collection_s(self.test.plan)
                 if self.interrupts.is_abandoned:
                     timeout_s = deadlines.ABANDONED_LOGS_S
                 await collect_logs(self.test, cluster, self.directory, timeout_s)

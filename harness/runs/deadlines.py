@@ -50,6 +50,11 @@ def limit_healing_s(plan: Plan, lifecycle: Lifecycle) -> float:
     return PHASE_TIMEOUTS_S["heal"] + _limit_slow_faults_s(plan, lifecycle)
 
 
+def limit_log_collection_s(plan: Plan) -> float:
+    """Return the deadline for collecting the logs: the usual one, and as much again for each quarter of an hour."""
+    return PHASE_TIMEOUTS_S["collect logs"] * (1 + plan.time_limit_s // 900)
+
+
 def limit_fault_s(plan: Plan, lifecycle: Lifecycle) -> float:
     """Return the deadline for injecting or healing one fault."""
     return max(FAULT_S + _find_slowest_fault_s(plan, lifecycle), 2 * lifecycle.stop.seconds)

@@ -128,6 +128,7 @@ def build_row_plan(cell: Cell, system_name: str, on: str, *, seed: int = 1, time
     fields["combine"] = len(cell.faults) > 1
     if time_limit_s:
         fields["time_limit_s"] = time_limit_s
+        fields["check_timeout_s"] = Plan(**fields).default_check_timeout_s
 
     plan = Plan(
         system=system_name, workload=cell.workload, on=on, seed=seed, nemesis=cell.faults, options=options, **fields
