@@ -54,7 +54,8 @@ class FaultRunner:
         self.active: dict[str, Any] | None = None
         self.context = context
         self.outlasts_crashes = isinstance(self.fault, BrokenDisk) and self.fault.outlasts_crashes
-        self.outlives_run = kind.is_custom or context.cluster.outlives_run
+        runs_on_host = kind.is_custom and context.plan.list_custom_faults()[context.kind].on == "host"
+        self.outlives_run = runs_on_host or context.cluster.outlives_run
         self.change: Change | None = None
         self.has_failed_to_heal = False
         self.needs_encounter = False

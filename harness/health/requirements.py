@@ -72,6 +72,8 @@ REJECTED_SHARE_MAX: Final = 0.1
 TIMEOUT_SHARE_NOTED: Final = 0.2
 UNVERIFIED_SHARE_MAX: Final = 0.1
 """The fraction of faults that may lack evidence: overlapping faults can hide each other's."""
+STALL_S: Final = 600.0
+"""A shorter time without a new fault may be a slow failover and its recovery."""
 ADVICE_MILDER_FAULTS: Final = "Try a shorter --fault-duration, a longer --interval, or another --target."
 ADVICE_LONGER_FAULTS: Final = "Raise --fault-duration, and check that the servers use what the fault breaks."
 ADVICE_ROLES: Final = "Declare coordinators and applications in the plan's [groups], or name the replicas with --hit."
@@ -391,6 +393,18 @@ def _need_every_kind_of_fault(run: RecordedRun) -> Iterator[CoverageGap]:
     # A fault with a trigger is not required where there are others, since the trigger may never fire.
     timed_kinds = sorted({fault.kind for fault in plan.faults or () if fault.is_timed})
     yield from _find_ineffective_kinds(run, timed_kinds or plan.nemesis)
+
+
+def _need_faults_until_the_end(run: RecordedRun) -> Iterator[CoverageGap]:
+    """Report a long run whose sampled faults stopped in its first half, as they do if one cannot be healed."""
+    plan = run.plan
+    if plan.faults is not None or not run.faults:
+        return
+    last_s = max(fault.start_ns for fault in run.faults) / 1e9
+    idle_s = min(plan.time_limit_s, int(run.operations.invoke_ns.max(initial=0)) / 1e9) - last_s
+    if idle_s > max(last_s, STALL_S, 3 * (plan.interval_s + plan.duration_s)):
+        detail = f"No fault began in the {idle_s:,.0f} s after {run.faults[-1].id}."
+        yield CoverageGap(detail, 'See "Faults" in report.html.')
 
 
 def _need_proven_faults(run: RecordedRun) -> Iterator[CoverageGap]:
@@ -759,6 +773,7 @@ REQUIREMENTS: Final[Mapping[str, CoverageRequirement]] = {
     "faults": CoverageRequirement(
         (
             _need_every_kind_of_fault,
+            _need_faults_until_the_end,
             _need_proven_faults,
             _need_unrefuted_faults,
             _need_affected_traffic,

@@ -46,6 +46,8 @@ AWAITING_EVENT: Final = Pending(2**62)
 """Waits for an event that may never come; the phase's time limit ends the wait."""
 RETRY_NS: Final = SECOND_NS // 2
 """Delay before retrying a fault that could not be injected or healed."""
+HEAL_RETRIES: Final = 2
+"""After this many further errors, a fault is left to the final heal."""
 VERIFICATION_NS: Final = 2 * SECOND_NS
 """How long a fault on real nodes needs to collect its evidence."""
 TRIGGERED: Final = "trigger"
@@ -70,6 +72,7 @@ class FaultState(msgspec.Struct, frozen=True, kw_only=True):
         not_before_ns: Its next start or stop is not tried before this time.
         tried_ns: The first attempt to start it.
         rejections: How often its start was rejected.
+        failed_heals: How often healing it has ended with an error.
         began_ns, ended_ns: When it took effect, and when it was healed. Both are set when it is given up.
         node: The first node that it affected.
         leader: The leader when it took effect. Of several leaders, the one that it affected; None unless it affected
@@ -88,6 +91,7 @@ class FaultState(msgspec.Struct, frozen=True, kw_only=True):
     not_before_ns: int = 0
     tried_ns: int | None = None
     rejections: int = 0
+    failed_heals: int = 0
     began_ns: int | None = None
     ended_ns: int | None = None
     node: str | None = None
@@ -510,6 +514,10 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
             if self._gives_up(index, now_ns):
                 return replace(state, stage="given up", began_ns=now_ns, ended_ns=now_ns)
             return replace(state, stage="waiting", not_before_ns=retry_ns, rejections=state.rejections + 1)
+        if state.stage == "stopping" and completion.type == "info" and state.failed_heals < HEAL_RETRIES:
+            return replace(
+                state, stage="in force", not_before_ns=now_ns + RETRY_NS, failed_heals=state.failed_heals + 1
+            )
         if state.stage != "starting":
             return replace(state, stage="over", ended_ns=now_ns)
 

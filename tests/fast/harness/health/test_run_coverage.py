@@ -574,3 +574,11 @@ def test_a_derived_condition_may_reject_only_a_few_responses_that_hide_nothing(
         script.event(process, "invoke", "write", 1)
         script.event(process, "info" if unmet else "ok", "write", 1, exchange_status=200, unmet=unmet)
     assert bool(describe_gaps("operations", script)) != is_tested
+
+
+@pytest.mark.parametrize(("idle_s", "is_untested"), [(500, False), (700, True)])
+def test_a_long_run_whose_faults_stopped_early_is_untested(idle_s, is_untested):
+    script = covered_script()
+    script.wait(idle_s)
+    add_writes(script, 1)
+    assert ("No fault began" in describe_gaps("faults", script, faults=("partition",))) == is_untested

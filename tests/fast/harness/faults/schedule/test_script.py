@@ -189,3 +189,9 @@ def test_a_run_sends_a_first_operation_that_is_scheduled_for_later(fields):
     finished.assert_no_violation()
     assert [op.time for op in finished.history.events if op.f == "write" and op.type == "invoke"] == [100_000_000]
     assert "--rate" not in finished.result.reason
+
+
+def test_a_heal_that_ends_with_an_error_is_tried_three_times():
+    script = build_script([PlannedFault(kind="partition", at_s=1.0, duration_s=1.0)], overlap=True)
+    history = simulate(nemesis(script), lambda op: (op.info("not-healed: timeout") if op.stops else op.ok(), 0))
+    assert sum(op.type == "info" for op in history) == 3
