@@ -5,11 +5,11 @@ RUN mkdir -p /etc/postgresql-common && echo 'create_main_cluster = false' >/etc/
  && apt-get update \
  && DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends postgresql-15 patroni python3-etcd procps \
  && rm -rf /var/lib/apt/lists/* \
- && install -d -o postgres -g postgres /home/postgres /home/postgres/data
+ && install -d -o postgres -g postgres /srv/patroni /srv/patroni/data
 COPY entrypoint.sh /
 ENV PATH=/usr/lib/postgresql/15/bin:$PATH LANG=C.UTF-8 PATRONICTL_CONFIG_FILE=patroni.yml SYNCHRONOUS=false
 USER postgres
-WORKDIR /home/postgres
-VOLUME /home/postgres/data
+WORKDIR /srv/patroni
+VOLUME /srv/patroni/data
 EXPOSE 5432
 ENTRYPOINT ["/bin/sh", "/entrypoint.sh"]

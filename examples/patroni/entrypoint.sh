@@ -18,7 +18,7 @@ bootstrap:
 postgresql:
   listen: 0.0.0.0:5432
   connect_address: $ip:5432
-  data_dir: /home/postgres/data/pg
+  data_dir: /srv/patroni/data/pg
   parameters: {password_encryption: md5}  # clients reconnect often, and SCRAM would overload a small machine
   basebackup: {checkpoint: fast}
   pg_hba: [local all all trust, host all all all md5, host replication all all md5]
