@@ -273,6 +273,7 @@ def test_a_hunt_leaves_them_out_if_clients_check_the_name_of_the_server(mode, ha
 def test_in_a_service_only_a_target_behind_the_application_stands_for_all_client_facing_nodes(target, count):
     context = MagicMock(target=target, random=Streams(0).stream("faults"))
     context.plan.is_application = True
+    context.plan.calls_replicas = False
     context.planned.links = None
     context.cluster.client_facing_nodes = ("n1", "n2", "n3")
     context.cluster.proxy = MagicMock(ClientProxy, client_facing_nodes=set())

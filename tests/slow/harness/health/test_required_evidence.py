@@ -22,6 +22,7 @@ from splitbrain.history.op import FINAL_READS, NEMESIS
 from splitbrain.history.reader import read_history
 from splitbrain.history.reasons import Reason
 from splitbrain.history.servers import read_servers
+from splitbrain.plan.groups import Group
 from splitbrain.verdicts.verdict import Verdict
 
 DOUBT = "a loss may be hidden"
@@ -225,6 +226,19 @@ def overrun_the_default_stop(copy):
     copy.servers["overruns"] = [{"limit": limit, "node": "n2", "detail": "n2 was killed."}]
 
 
+def let_every_node_lead_beside_a_coordinator(copy):
+    copy.test = replace(copy.test, plan=structs.replace(copy.test.plan, groups={"etcd": Group(role="coordinator")}))
+    value = {"node": None, "known_by": "turns", "all_lead": True}
+    copy.events.insert(copy.marker, {**copy.events[copy.marker], "f": "leader", "value": value})
+    copy.renumber()
+
+
+def continue_for_an_hour_without_faults(copy):
+    copy.test = replace(copy.test, plan=structs.replace(copy.test.plan, faults=None, time_limit_s=3600))
+    for event in copy.events[copy.marker :]:
+        event["time"] += 3600 * 10**9
+
+
 # by type of evidence: the damage that removes it
 DAMAGES = {
     "_need_every_node_upgraded": ask_for_an_upgrade,
@@ -242,6 +256,9 @@ DAMAGES = {
     "_note_checker_caveats": add_a_checker_with_a_doubt,
     "_note_skipped_faults": remove_the_kill,
     "_note_an_unchanged_leader": lambda copy: copy.servers.update(leaders=[]),
+    "_need_a_fault_on_the_leader": lambda copy: change_all(copy.faults(), roles=["follower"]),
+    "_need_distinct_replicas": let_every_node_lead_beside_a_coordinator,
+    "_need_faults_until_the_end": continue_for_an_hour_without_faults,
     "_need_several_nodes": let_one_node_answer,
     "_note_overload": time_out_before_the_faults,
     "_need_fitting_conditions": omit_a_value,

@@ -159,7 +159,7 @@ def observe_stored(run: Run) -> tuple[str, str]:
 
 
 def test_every_field_of_a_plan_is_varied() -> None:
-    needs_real_nodes = ["custom_faults", "switchover", "membership", "services"]  # each has its own tests
+    needs_real_nodes = ["custom_faults", "switchover", "groups", "membership", "services"]  # each has its own tests
     resolved = ["failovers", "failover_wait_s"]  # see test_failovers.py
     assert sorted(["name", *resolved, *VARIATIONS, *needs_real_nodes]) == sorted(Plan.__struct_fields__)
 
