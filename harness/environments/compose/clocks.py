@@ -15,7 +15,7 @@ from docker import DockerClient
 from splitbrain.base.undo_log import Change, UndoLog
 from splitbrain.harness.environments.compose import undo
 from splitbrain.harness.environments.compose.clock_helper import ClockHelper
-from splitbrain.harness.environments.compose.containers import UserContainer
+from splitbrain.harness.environments.compose.containers import UserContainer, is_up
 from splitbrain.harness.environments.docker.threads import Threads
 
 
@@ -90,11 +90,10 @@ class _Clock:
         state = details["State"]
         if details["HostConfig"]["PidMode"] not in ("", "private"):
             return None  # the skew would reach other containers, or the whole machine
-        is_up = state["Running"] and not state["Restarting"]
-        if not is_up or state["StartedAt"] != self._started_at:
+        if not is_up(details) or state["StartedAt"] != self._started_at:
             self.close()
             self._mark_undone()
-        if is_up and self._helper is None:
+        if is_up(details) and self._helper is None:
             self._helper = ClockHelper(self._client, details["Id"], self._image, self._undo_log.run_id)
             self._started_at = state["StartedAt"]
         return self._helper

@@ -125,7 +125,7 @@ class UserContainer:
     def pause(self) -> None:
         """Pause the container if it is running."""
         details = self.inspect()
-        if _is_up(details) and not details["State"]["Paused"]:
+        if is_up(details) and not details["State"]["Paused"]:
             self._undo_log.add(undo.build_pause_entry(details))
             self._call_engine("pause")
 
@@ -224,7 +224,7 @@ class UserContainer:
         A container that exits again immediately keeps its old helper, so that commands for it still succeed.
         """
         details = self.inspect()
-        if not _is_up(details) or details["State"]["StartedAt"] == self._started_at:
+        if not is_up(details) or details["State"]["StartedAt"] == self._started_at:
             return False
         addresses = {name: network["IPAddress"] for name, network in details["NetworkSettings"]["Networks"].items()}
         address = addresses.get(self.network) or next(filter(None, addresses.values()), "")
@@ -238,7 +238,7 @@ class UserContainer:
             self._launch_helper()
         except docker.errors.APIError:
             state = self.inspect()
-            if self._helper and not (_is_up(state) and state["State"]["StartedAt"] == details["State"]["StartedAt"]):
+            if self._helper and not (is_up(state) and state["State"]["StartedAt"] == details["State"]["StartedAt"]):
                 return False
             raise
         self.address = address
@@ -283,7 +283,7 @@ class UserContainer:
         """Remove our firewall rules, and end the helper. If the helper is dead, that is left to the undo log."""
         if self._rules is not None and self._stdin is not None:
             with contextlib.suppress(InfrastructureError, *ENGINE_ERRORS):
-                if self.execute(undo.HELPER_COMMAND, b"", HELPER_EXIT_S).status == 0 and _is_up(self.inspect()):
+                if self.execute(undo.HELPER_COMMAND, b"", HELPER_EXIT_S).status == 0 and is_up(self.inspect()):
                     self._rules.mark_undone()
         self._end_helper()
 
@@ -300,7 +300,7 @@ class UserContainer:
             self._client.api.wait(self._helper, timeout=HELPER_EXIT_S)
 
 
-def _is_up(details: Mapping[str, Any]) -> bool:
+def is_up(details: Mapping[str, Any]) -> bool:
     """The engine also calls a container running while its restart policy waits to start it."""
     return bool(details["State"]["Running"] and not details["State"]["Restarting"])
 
