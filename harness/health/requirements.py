@@ -420,8 +420,8 @@ def _need_proven_faults(run: RecordedRun) -> Iterator[CoverageGap]:
     for (verb, event), unproven in unproven_by_event.items():
         if not unproven:
             continue
-        # A system may decline a requested failover, or choose another successor, any number of times.
-        unexpected = [fault for fault in unproven if verb == "stop" or fault.facts.effect != "fails over"]
+        # A system may choose another successor than the requested one any number of times.
+        unexpected = [fault for fault in unproven if verb == "stop" or not fault.has_other_successor]
         are_few = len(unexpected) <= UNVERIFIED_SHARE_MAX * len(faults)
         are_harmless = all(fault.kind in proven_kinds and fault.stop_index is not None for fault in unproven)
         if are_few and are_harmless:

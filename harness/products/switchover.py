@@ -25,6 +25,7 @@ from splitbrain.harness.products.fault_commands import (
 )
 from splitbrain.harness.products.placeholders import list_roles
 from splitbrain.history.circumstances import FOLLOWER, LEADER, ClusterStatus
+from splitbrain.history.faults import OTHER_SUCCESSOR
 from splitbrain.plan.plan import COMMAND_TIMEOUT_S
 from splitbrain.verdicts.fault_facts import Verbs
 
@@ -98,7 +99,8 @@ class Switchover:
             if successors and leader not in leaders:
                 successor = min(successors)
                 if self._names_follower and successor != follower:
-                    return Evidence(f"{response}; {successor} is the leader instead of {follower}", proven=False)
+                    text = f"{response}; {successor} is the leader instead of {follower}"
+                    return Evidence(text, proven=False, figures={OTHER_SUCCESSOR: True})
                 return Evidence(f"{successor} is the leader", proven=True, detail=f"{leader} to {successor}")
             if leader in leaders and loop.time() >= refused_s:
                 raise NotNow(f"{leader} is {'again' if has_stepped_down else 'still'} the leader: {response}")

@@ -42,6 +42,8 @@ KILLED_TO_HEAL: Final = "killed_to_heal"
 """The field of a healing that lists the nodes whose servers had to be killed for it."""
 CUT_SHORT: Final = "cut_short"
 """The field of an injection that is true if a crash point in its phase came before it was complete."""
+OTHER_SUCCESSOR: Final = "other_successor"
+"""The field of a switchover that is true if the leader handed over, but not to the requested node."""
 ONLY_BYSTANDERS: Final = "only_bystanders"
 """The field of a healing that is true if only the packets of bystanders met the fault (`faults/encounters.py`)."""
 EXCHANGES: Final = "exchanges"
@@ -79,6 +81,7 @@ class FaultWindow:
         injected_ns: When its injection was complete; 0 if it never was.
         healing_ns: When the first attempt to heal it began; 0 if there was none.
         is_cut_short: Whether a crash point in its phase came before its injection was complete.
+        has_other_successor: Whether the leader handed over, but not to the requested node.
         had_no_live_target: Whether the servers that it was to kill or pause had all exited already.
         certain_from, certain_until: It was certainly in force between these two events: the completion of the
             injection, and the first attempt to heal it (None if there was none).
@@ -113,6 +116,7 @@ class FaultWindow:
     injected_ns: int = 0
     healing_ns: int = 0
     is_cut_short: bool = False
+    has_other_successor: bool = False
     had_no_live_target: bool = False
     stored_facts: FaultFacts | None = None
 
@@ -236,6 +240,7 @@ class WindowBuilder:
             file_damage=_read_file_damage(fields),
             posix_only=_read_names(fields, POSIX_ONLY),
             is_cut_short=fields.get(CUT_SHORT) is True,
+            has_other_successor=fields.get(OTHER_SUCCESSOR) is True,
             detail=_read_text(fields, "detail"),
             roles=_read_names(fields, "roles"),
             phase=_read_text(fields, "phase"),

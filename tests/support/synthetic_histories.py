@@ -43,11 +43,11 @@ class Script:
         self.event(process, end, "read", value, key=key, version=version, node=node, session=session)
         return begin
 
-    def fault(self, verb, kind="partition", proven=True, end="ok"):
+    def fault(self, verb, kind="partition", proven=True, end="ok", **figures):
         """Start or stop a fault, as `verb` says. Return the index of the completion."""
         self.event(NEMESIS, "invoke", f"{verb}-{kind}")
         details = {"fault": f"{kind}-1", "kind": kind, "nodes": ["n1"], "proven": proven, "evidence": "seen"}
-        return self.event(NEMESIS, end, f"{verb}-{kind}", details)
+        return self.event(NEMESIS, end, f"{verb}-{kind}", details | figures)
 
     def history(self, truncated=""):
         return History(self.header, self.events, truncated)

@@ -261,6 +261,17 @@ def test_one_unverified_fault_among_many_does_not_make_a_run_untested():
     assert weigh(make_script(9), faults=("partition",))["faults"].shown.startswith("9 of 10 faults took effect")
 
 
+@pytest.mark.parametrize("has_other_successor", [True, False])
+def test_a_verified_switchover_covers_only_those_that_had_another_successor(has_other_successor):
+    script = Script()
+    for is_proven in (True, False, False):
+        script.fault("start", "switchover", proven=is_proven, other_successor=has_other_successor and not is_proven)
+        script.read(1, 5)
+        script.wait(0.01)
+        script.fault("stop", "switchover")
+    assert (describe_gaps("faults", script, faults=("switchover",)) == "") == has_other_successor
+
+
 def test_a_fault_during_which_no_operation_ran_tested_nothing():
     script = Script()
     script.read(1, 5)
