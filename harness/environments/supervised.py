@@ -25,6 +25,7 @@ from splitbrain.base.blocking_calls import call
 from splitbrain.base.clock import wall_ns
 from splitbrain.base.errors import InfrastructureError, SetupError
 from splitbrain.base.passwords import make_password
+from splitbrain.base.shell import CANNOT_RUN_STATUSES
 from splitbrain.history.exit_reasons import find_exit_reason
 from splitbrain.history.log_notes import NOTE_PREFIX
 from splitbrain.history.servers import CRASHED, Overrun, ServerExit, describe_program, quote_log
@@ -43,8 +44,6 @@ STARTING_POLL_S: Final = 1.0
 QUICK_EXIT_S: Final = 5.0
 QUICK_EXITS_MAX: Final = 10
 """After this many exits in a row, each within QUICK_EXIT_S of its start, a program is not restarted."""
-CANNOT_RUN_STATUSES: Final = (126, 127)
-"""Exit statuses of a shell that cannot find or execute a program."""
 FREE_BYTES_MIN: Final = 1 << 20
 """A file system with less free space counts as full."""
 LOG: Final = logging.getLogger("servers")

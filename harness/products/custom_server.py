@@ -22,6 +22,7 @@ from typing import Any, Final, NamedTuple, Self
 
 from splitbrain.base import commands
 from splitbrain.base.errors import InfrastructureError, PlanError, SetupError
+from splitbrain.base.shell import CANNOT_RUN_STATUSES
 from splitbrain.harness.clients.choices import SERVER_COMMANDS, insert_values
 from splitbrain.harness.clients.programs import format_address
 from splitbrain.harness.clients.urls import find_url_clients
@@ -74,8 +75,6 @@ FOLLOWER_WAIT_S: Final = 5.0
 """With `--only-leader-answers`, a run begins without followers that open no port this long after the leader."""
 INIT_LINES: Final = 5
 """How many lines of a failed init command are quoted."""
-CANNOT_RUN_STATUSES: Final = (126, 127)
-"""Exit statuses of a shell that cannot find or execute a program."""
 NOT_FOUND: Final = re.compile(r"^\S*sh: .*: (?:command )?not found$", re.MULTILINE)
 """A shell's message about a missing program. In a pipeline, the exit status does not show that."""
 STARTS_SERVERS: Final = Condition("--server or --image", lambda run: not environment_traits(run.plan.on).attaches)

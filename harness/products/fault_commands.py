@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from splitbrain.base import commands
-from splitbrain.base.shell import KILL_SESSION, ShellCommand, describe_ending
+from splitbrain.base.shell import CANNOT_RUN_STATUSES, KILL_SESSION, ShellCommand, describe_ending
 from splitbrain.harness.faults.fault import FaultContext, NotNow
 from splitbrain.harness.faults.targets import ClusterView
 from splitbrain.harness.products.placeholders import fill_placeholders, fill_roles, list_roles
@@ -25,8 +25,6 @@ POLL_S: Final = 0.02
 VERIFY_POLL_S: Final = 0.2
 STEADY_S: Final = 1.5
 """How long a restarted server must stay up. One that cannot rejoin its cluster exits soon after its start."""
-CANNOT_RUN: Final = (126, 127)
-"""The exit statuses of a shell that cannot find or start a program."""
 
 
 class CommandEnding(NamedTuple):
@@ -148,7 +146,7 @@ async def await_verification(
             if is_expected(ending.status):
                 return ""
             last_description = ending.describe()
-            if ending.status in CANNOT_RUN or loop.time() + VERIFY_POLL_S >= deadline_s:
+            if ending.status in CANNOT_RUN_STATUSES or loop.time() + VERIFY_POLL_S >= deadline_s:
                 return last_description
             await asyncio.sleep(VERIFY_POLL_S)
 

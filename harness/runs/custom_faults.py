@@ -30,6 +30,7 @@ import msgspec
 
 from splitbrain.base import clock, output, redaction, registry, shutdown
 from splitbrain.base.errors import InfrastructureError, PlanError, suggest_name
+from splitbrain.base.shell import CANNOT_RUN_STATUSES
 from splitbrain.base.undo_log import Change, UndoEntry, fingerprint_variables
 from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, NotNow
 from splitbrain.harness.faults.schedule.scenarios import SCENARIOS
@@ -37,7 +38,6 @@ from splitbrain.harness.faults.targets import ClusterView, validate
 from splitbrain.harness.planning.test import Test
 from splitbrain.harness.products.custom_server import NO_LEADER, CustomServer
 from splitbrain.harness.products.fault_commands import (
-    CANNOT_RUN,
     STEADY_S,
     FaultCommand,
     await_verification,
@@ -334,7 +334,7 @@ def heal_fault(entry: UndoEntry) -> bool:
     is_same_process = entry.details["process"] == THIS_PROCESS
     # In the run itself, a `verify` that cannot start is an error in the plan, which its report names. Elsewhere, it
     # shows that a tool is missing, which `heal` may need too.
-    in_effect = (0,) if is_same_process else (0, *CANNOT_RUN)
+    in_effect = (0,) if is_same_process else (0, *CANNOT_RUN_STATUSES)
     build = partial(
         FaultCommand,
         container=entry.details.get("container", ""),

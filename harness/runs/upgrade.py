@@ -22,11 +22,12 @@ from contextlib import asynccontextmanager
 from typing import Final
 
 from splitbrain.base.errors import PlanError, SetupError
+from splitbrain.base.shell import CANNOT_RUN_STATUSES
 from splitbrain.harness.faults.leaders import FindClusterStatus
 from splitbrain.harness.faults.nemesis import FaultNemesis
 from splitbrain.harness.planning.plan_guarantees import may_kill_all
 from splitbrain.harness.planning.test import Test
-from splitbrain.harness.products.custom_server import CANNOT_RUN_STATUSES, CustomServer
+from splitbrain.harness.products.custom_server import CustomServer
 from splitbrain.history.circumstances import LEADER
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.history.servers import ServerExit

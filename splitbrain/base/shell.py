@@ -22,6 +22,8 @@ from splitbrain.base.errors import InfrastructureError
 QUOTE_MAX: Final = 200
 """How many characters of the output a message quotes."""
 TAIL_BYTES: Final = 64 * 1024
+CANNOT_RUN_STATUSES: Final = (126, 127)
+"""The exit statuses of a shell that cannot find or execute a program."""
 KILL_SESSION: Final = """
 session=$1
 kill -s KILL -- "-$session"
