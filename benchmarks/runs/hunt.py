@@ -1,4 +1,4 @@
-"""Measure how many simulated runs a hunt executes per second, and how long it takes to shrink a failure.
+"""Measure how many simulated runs a hunt executes per second.
 
     python benchmarks/runs/hunt.py
     python benchmarks/runs/hunt.py --bugs [NAME...]     how many runs it takes to find each seeded bug
@@ -8,15 +8,11 @@ The rates are only meaningful on an idle machine.
 
 import argparse
 import tempfile
-import time
 from pathlib import Path
 
-from splitbrain import run_plan
 from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.hunt.campaign import Hunt, HuntOptions
 from splitbrain.harness.campaigns.runner import run_campaign
-from splitbrain.harness.shrink.candidates import choose_anomalies
-from splitbrain.harness.shrink.shrinker import shrink_run
 from splitbrain.system_under_test.leader_follower.bugs import BUGS, SETTINGS
 
 RUNS = 300
@@ -53,20 +49,6 @@ def hunt_seeded_bugs(names, runs, jobs):
         print(f"{name:<26} {report.seconds:5.1f} s  {outcome}", flush=True)
 
 
-def time_shrinking():
-    """Shrink the first failure of a seeded bug. Return the result and the CPU seconds."""
-    options = {**PLAN["options"], "bug": "no-fencing"}
-    fields = {**PLAN, "options": options, "nemesis": ("partition",), "target": "leader", "time_limit_s": 6.0}
-    fields |= {"interval_s": 0.2, "duration_s": 0.35}
-    for seed in range(1, 100):
-        checked = run_plan({**fields, "seed": seed})
-        if checked.anomalies():
-            break
-    began = time.process_time()
-    shrunk, _ = shrink_run(checked, choose_anomalies(checked.result), budget_s=60)
-    return shrunk, time.process_time() - began
-
-
 def main():
     """Print the measurements."""
     parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
@@ -80,13 +62,6 @@ def main():
     for jobs in (1, 2):
         report = run_hunt(PLAN, arguments.runs, jobs)
         print(f"{jobs} jobs  {report.runs / report.seconds:6.1f} runs/s")
-    shrunk, seconds = time_shrinking()
-    before = shrunk.before
-    after = shrunk.after
-    print(
-        f"shrunk  {before.operations} operations, {before.faults} faults → {after.operations}, {after.faults}"
-        f" in {shrunk.runs} runs and {seconds:.1f} CPU seconds"
-    )
 
 
 if __name__ == "__main__":

@@ -20,8 +20,7 @@ from splitbrain.harness.campaigns.shrinking import SIMULATED_LIMIT_S
 from splitbrain.harness.campaigns.statistics import describe_rate
 from splitbrain.harness.runs.execute import execute_in_scratch
 from splitbrain.harness.runs.preparation import prepare_test
-from splitbrain.harness.shrink.candidates import choose_anomalies, find_wanted
-from splitbrain.harness.shrink.shrinker import shrink_run
+from splitbrain.harness.shrink.trials import shrink_here
 from splitbrain.reports.intervals import median_interval
 from splitbrain.system_under_test.leader_follower.bugs import BUGS, SETTINGS
 from splitbrain.verdicts.verdict import FAILED, flatten_verdicts
@@ -30,7 +29,6 @@ RUNS_MAX = 60
 """A search gives up after this many runs."""
 SEEDS_APART = 1000
 """The distance between the first seeds of two searches for one bug."""
-SIZES = ("operations", "faults", "clients", "nodes")
 
 
 @dataclass(frozen=True)
@@ -137,23 +135,27 @@ def measure_false_alarms(names, runs, pool):
     return is_clean
 
 
-def measure_shrinking(names, jobs):
-    """Shrink the first failure of each bug, and print a row for each. Return whether all were found."""
-    print_heading("bug", "anomaly", *SIZES, "runs", "seconds", "minimal")
+def shrink_first_failure(name):
+    """Shrink the first failure of a bug. Return the cells of its row, or None if the bug was not found."""
+    first = find_first_failure(name, 1)
+    if first is None or first.exact is None:
+        return None
+    trials, small = shrink_here(first, SIMULATED_LIMIT_S)
+    cells = [name, trials.wanted.name]
+    if small is None:
+        return [*cells, "not reproduced", "", trials.runs]
+    faults = f"{len(trials.suspects)} → {len(trials.best.faults)}"
+    operations = f"{first.result.counts.operations} → {small.result.counts.operations}"
+    return [*cells, faults, operations, trials.runs]
+
+
+def measure_shrinking(names, pool):
+    """Print a row for each bug. Return whether all were found."""
+    print_heading("bug", "anomaly", "faults", "operations", "trials")
     are_all_found = True
-    for name in names:
-        first = find_first_failure(name, 1)
-        if first is None or first.exact is None:
-            are_all_found = False
-            print_row(name, f"not found in {RUNS_MAX} runs")
-            continue
-        failing = execute_in_scratch(prepare_test(first.exact))
-        wanted = choose_anomalies(failing.result)
-        shrunk, test = shrink_run(failing, wanted, SIMULATED_LIMIT_S, jobs)
-        anomaly = find_wanted(execute_in_scratch(test), wanted)
-        changes = [f"{getattr(shrunk.before, size)} → {getattr(shrunk.after, size)}" for size in SIZES]
-        minimal = "yes" if shrunk.is_minimal else "no"
-        print_row(name, anomaly.name, *changes, shrunk.runs, f"{shrunk.seconds:.1f}", minimal)
+    for name, cells in zip(names, pool.map(shrink_first_failure, names), strict=True):
+        are_all_found &= cells is not None
+        print_row(*(cells or (name, f"not found in {RUNS_MAX} runs")))
     return are_all_found
 
 
@@ -170,9 +172,9 @@ def main():
     for name in names:
         if name not in BUGS:
             parser.error(f"there is no seeded bug {name!r}, only {', '.join(BUGS)}")
-    if arguments.shrink:
-        return 0 if measure_shrinking(names, arguments.jobs) else 1
     with open_pool(arguments.jobs) as pool:
+        if arguments.shrink:
+            return 0 if measure_shrinking(names, pool) else 1
         are_all_found = measure_searches(names, arguments.searches, pool)
         is_clean = measure_false_alarms(names, arguments.correct, pool) if arguments.correct else True
     return 0 if are_all_found and is_clean else 1

@@ -26,14 +26,21 @@ import cloudpickle
 from splitbrain.base.errors import InfrastructureError, UsageError, describe_installation
 from splitbrain.base.workers import open_pool
 from splitbrain.harness.campaigns import supervisor
-from splitbrain.harness.campaigns.headroom import Headroom, JobRange
+from splitbrain.harness.campaigns.headroom import WINDOW_S, Headroom, JobRange
 from splitbrain.harness.campaigns.options import DASK, TLS
 from splitbrain.harness.campaigns.planned_runs import PlannedRun, WorkerResult
+from splitbrain.harness.planning.plan_guarantees import uses_data_directory
+from splitbrain.harness.planning.test import Test
 from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.plan import Plan
 
 T = TypeVar("T")
 SHUTDOWN_S: Final = 30.0
+CUSTOM_SERVER_JOBS: Final = 2
+"""The initial number of concurrent runs of a custom server, if each node has its own directory."""
+JOBS_PER_CORE: Final = 4
+"""A run that waits for a recovery or for a stuck replica takes a slot, but hardly any CPU time."""
+REAL_JOBS_MAX: Final = 8
 
 
 @dataclass(frozen=True)
@@ -110,6 +117,19 @@ def open_executor(jobs: int | None, address: str | None) -> Iterator[tuple[Execu
         yield _PicklingExecutor(client.get_executor(pure=False)), jobs or threads or 1
 
 
+def choose_jobs(test: Test, executor: str | None) -> JobRange | None:
+    """Return how many runs of a search execute concurrently without --jobs; None for the default of every campaign.
+
+    A real cluster mostly waits. So others fit beside it, unless they would share its nodes or its files.
+    """
+    shares_nodes = test.environment.is_remote or test.environment.attaches
+    if executor is not None or test.environment.is_simulated or shares_nodes or test.system.may_hold_old_data:
+        return None
+    cores = count_cores()
+    minimum = min(cores, CUSTOM_SERVER_JOBS) if uses_data_directory(test.plan) else 1
+    return JobRange(minimum=minimum, maximum=min(JOBS_PER_CORE * cores, REAL_JOBS_MAX))
+
+
 def count_cores() -> int:
     """Count the cores that this process may use."""
     if sys.platform == "linux":
@@ -124,7 +144,7 @@ def _open_local(jobs: int | JobRange) -> Iterator[Workers]:
     headroom = Headroom(job_range)
 
     def count_jobs() -> int:
-        return headroom.count_jobs(*supervisor.count_runs(pool_id))
+        return headroom.count_jobs(*supervisor.count_runs(pool_id, WINDOW_S))
 
     with ThreadPoolExecutor(job_range.maximum, thread_name_prefix="supervisor") as executor:
         yield Workers(

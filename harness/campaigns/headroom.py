@@ -43,8 +43,8 @@ class Headroom:
 
         Args:
             running: How many are in progress, and so have caused the load.
-            starting: How many of them have not reached their main phase. Their load is unknown, and another run might
-                build the same image.
+            starting: How many of them have been starting for over `WINDOW_S`. The load of their main phase is unknown,
+                and another run might build the same image.
         """
         now_s = clock.monotonic_ns() / 1e9
         if now_s - self._read_s < WINDOW_S:

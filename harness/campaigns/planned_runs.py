@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import shutil
 import tempfile
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cache
@@ -140,6 +140,7 @@ class WorkerContext:
         is_search: bool = False,
         service_limit_s: float | None = None,
         monitors: Sequence[type[Monitor]] = (),
+        only_for: Collection[str] | None = None,
     ) -> FinishedRun:
         """Execute the planned run, and return it even if it was interrupted.
 
@@ -147,7 +148,7 @@ class WorkerContext:
             is_search: Whether it is one of very many runs. It then gets a limit of CPU time, since a broken
                 store may exchange messages forever. It records no messages, which is faster. And on real nodes it
                 ends early at an exit that is a violation.
-            service_limit_s: As for `execute`.
+            service_limit_s, only_for: As for `execute`.
             monitors: Further monitors.
         """
         if self.interrupted_by:
@@ -167,6 +168,7 @@ class WorkerContext:
                 cpu_limit_s=cpu_limit_s,
                 service_limit_s=service_limit_s,
                 extra_monitors=[*monitors, *_list_search_monitors(test)] if is_search else monitors,
+                only_for=only_for,
             )
         except RunInterrupted as interruption:
             finished = interruption.finished

@@ -1,10 +1,12 @@
-"""Reruns the plan of a violation on a real cluster until its finding shows again, since timing differs in every run."""
+"""Reruns a violation on a real cluster until its finding shows again, since timing differs in every run."""
 
 from __future__ import annotations
 
 import sys
 from collections import Counter
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from itertools import cycle
 from typing import Final
 
 from splitbrain.archive.store import Run
@@ -13,6 +15,8 @@ from splitbrain.base.words import format_count
 from splitbrain.harness.analysis.outcome import decide_for_search
 from splitbrain.harness.campaigns.planned_runs import PlannedRun, WorkerContext, WorkerResult
 from splitbrain.harness.campaigns.runner import Campaign
+from splitbrain.harness.campaigns.shrinking import open_trials
+from splitbrain.harness.planning.test import Test
 from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.plan import Plan
 from splitbrain.verdicts.anomalies import list_anomalies
@@ -20,6 +24,24 @@ from splitbrain.verdicts.result import Result
 from splitbrain.verdicts.verdict import EXIT_CODES, FAILED, Outcome, are_enough_decided
 
 DEFAULT_RUNS: Final = 10
+REPEATED_GUESSES: Final = 5
+
+
+def list_plans(run: Run, test: Test) -> list[Plan]:
+    """Return the plans to rerun: the run's own, alternating with plans that repeat the faults before its finding."""
+    if not _can_repeat(run):
+        return [test.plan]
+    trials = open_trials(run, test, time_limit_s=0.0)
+    plans = []
+    for guess in [guess for guess in trials.experiments.guesses if guess.faults][:REPEATED_GUESSES]:
+        repeating = trials.build_plan(replace(guess, length_s=test.plan.time_limit_s), test.plan.seed)
+        plans += [test.plan, prepare_test(repeating).plan]
+    return plans or [test.plan]
+
+
+def _can_repeat(run: Run) -> bool:
+    """A shrunk run repeats its faults already. A checker may also find a violation without naming an anomaly."""
+    return not run.is_shrunk and bool(list_anomalies(run.result()))
 
 
 def shows_finding(rerun: Result, original: Result) -> bool:
@@ -48,7 +70,7 @@ class _Rerun(PlannedRun[None]):
 
 
 class Reproduction(Campaign):
-    """Executes a plan at most `runs_max` times, one run at a time.
+    """Executes the `plans` in turn, one run at a time, and at most `runs_max` runs in all.
 
     Attributes:
         outcomes: Of the runs so far.
@@ -57,10 +79,10 @@ class Reproduction(Campaign):
 
     leaves_manifest = False
 
-    def __init__(self, plan: Plan, original: Result, runs_max: int) -> None:
+    def __init__(self, plans: Sequence[Plan], original: Result, runs_max: int) -> None:
         self.outcomes: Counter[Outcome] = Counter()
         self.shown_in: Run | None = None
-        self._plan = plan
+        self._plans = cycle(plans)
         self._original = original
         self._runs_max = runs_max
         self._begun = 0
@@ -69,7 +91,7 @@ class Reproduction(Campaign):
         if self._begun == self._runs_max or self._begun > self.outcomes.total():
             return None
         self._begun += 1
-        return _Rerun(name="the replay", plan=self._plan)
+        return _Rerun(name="the replay", plan=next(self._plans))
 
     def add(self, _planned_run: _Rerun, result: WorkerResult[None]) -> None:
         self.outcomes[result.outcome] += 1

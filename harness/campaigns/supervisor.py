@@ -68,10 +68,11 @@ def execute_in_worker(
             return replace(result, run_id=run.run_id, files=files)
 
 
-def count_runs(pool_id: str) -> tuple[int, int]:
-    """Return how many runs of one command are in progress, and how many of these have not reached their main phase."""
+def count_runs(pool_id: str, start_s: float) -> tuple[int, int]:
+    """Return how many runs of one command are in progress, and how many have been starting for over `start_s`."""
     pool = _find_pool(pool_id)
-    return pool.busy, pool.busy - len(pool.started)
+    latest_ns = clock.monotonic_ns() - start_s * 1e9
+    return pool.busy, sum(began_ns < latest_ns for began_ns in list(pool.starting.values()))
 
 
 def shut_down(pool_id: str) -> None:
@@ -96,12 +97,12 @@ class _WorkerPool:
 
     Attributes:
         busy: How many runs are in progress.
-        started: The workers of those that have reached their main phase.
+        starting: When each of their workers got its run, if that has not reached its main phase.
     """
 
     is_shut_down: bool = False
     busy: int = 0
-    started: set[_WorkerProcess] = field(default_factory=set)
+    starting: dict[_WorkerProcess, int] = field(default_factory=dict)
     _idle: list[_WorkerProcess] = field(default_factory=list)
     _changed: threading.Condition = field(default_factory=threading.Condition)
 
@@ -193,6 +194,7 @@ class _WorkerProcess(ChildProcess):
         """Send a planned run, and wait until it is over, it hangs, or the pool is shut down."""
         self._log.truncate(0)
         self.was_interrupted = True
+        pool.starting[self] = clock.monotonic_ns()
         try:
             self.send((planned_run, run, interrupted_by))
             result = self._wait(planned_run, pool)
@@ -201,7 +203,7 @@ class _WorkerProcess(ChildProcess):
                 return STOPPED
             return self._explain_death()
         finally:
-            pool.started.discard(self)
+            pool.starting.pop(self, None)
         return replace(result, printed=self._read_log())
 
     def kill(self) -> None:
@@ -222,7 +224,7 @@ class _WorkerProcess(ChildProcess):
                     raise message
                 limit = message
                 if limit.phase == "main":
-                    pool.started.add(self)
+                    pool.starting.pop(self, None)
                 used_s = 0.0
             # A long gap means that we ourselves were suspended, and probably the worker with us. It does not count.
             now_s = self._read_clock_s()

@@ -16,7 +16,7 @@ from splitbrain.archive.store import Run, default_store
 from splitbrain.base import plugin_files, shutdown
 from splitbrain.base.errors import SplitbrainError, UsageError
 from splitbrain.base.output import escape_line
-from splitbrain.harness.campaigns.executors import open_workers
+from splitbrain.harness.campaigns.executors import choose_jobs, open_workers
 from splitbrain.harness.campaigns.hunt.campaign import FinishedHuntRun, Hunt, HuntOptions, write_report
 from splitbrain.harness.campaigns.options import WHOLE, add_campaign_options
 from splitbrain.harness.campaigns.runner import run_campaign
@@ -24,9 +24,8 @@ from splitbrain.harness.campaigns.shrinking import shrink_finding
 from splitbrain.harness.campaigns.tally import CampaignResult
 from splitbrain.harness.cli import plan_arguments
 from splitbrain.harness.planning.selection import select
-from splitbrain.harness.publishing.progress import StatusLine
 from splitbrain.harness.publishing.records import read_counterexample
-from splitbrain.harness.runs.preparation import enter_namespace, require_available
+from splitbrain.harness.runs.preparation import enter_namespace, prepare_test, require_available
 from splitbrain.interfaces import arguments
 from splitbrain.interfaces.arguments import Parser
 from splitbrain.plan.flags import format_flag
@@ -97,7 +96,8 @@ def main(argv: Sequence[str]) -> int:
     if args.executor is None:
         require_available(hunt.swarm.test)
 
-    with open_workers(args.jobs or hunt.choose_jobs(args.executor), args.executor, [hunt.swarm.plan]) as workers:
+    jobs = args.jobs or choose_jobs(hunt.swarm.test, args.executor)
+    with open_workers(jobs, args.executor, [hunt.swarm.plan]) as workers:
         result = run_campaign(hunt, workers, args.store or default_store())
     if result.manifest is None:  # the store cannot be written
         return result.finish()
@@ -178,9 +178,6 @@ def _shrink_findings(hunt: Hunt, result: CampaignResult, args: argparse.Namespac
     """Reproduce and shrink the first runs with findings, and add the results to the hunt's report."""
     assert result.directory is not None
     findings = list(hunt.report.findings)
-    status = StatusLine()
-    usual_jobs = hunt.choose_jobs(args.executor)
-    jobs = args.jobs or (usual_jobs.minimum if usual_jobs else None)
     for number in list(hunt.plans)[:SHRUNK_MAX]:
         if number in hunt.slow_runs:
             sys.stderr.write(f"Run {number} is not shrunk: each failing run would wait for its recovery limit.\n")
@@ -192,12 +189,10 @@ def _shrink_findings(hunt: Hunt, result: CampaignResult, args: argparse.Namespac
         try:
             reduced = shrink_finding(
                 Run(Path(first.run)),
-                hunt.plans[number],
+                prepare_test(hunt.plans[number], base_image=hunt.swarm.test.base_image),
                 result.directory.path / "runs",
-                jobs=jobs,
+                jobs=args.jobs,
                 executor=args.executor,
-                base_image=hunt.swarm.test.base_image,
-                report=status.show,
             )
         except KeyboardInterrupt:
             result.is_interrupted = True
@@ -205,14 +200,12 @@ def _shrink_findings(hunt: Hunt, result: CampaignResult, args: argparse.Namespac
         except SplitbrainError as error:  # the finding stands
             sys.stderr.write(f"Run {number} could not be shrunk. {error}\n")
             continue
-        finally:
-            status.clear()
         is_other_run = reduced.run.path != Path(first.run)
         for position, finding in enumerate(findings):
             if finding.run_number == number:
                 findings[position] = msgspec.structs.replace(
                     finding,
-                    plan=str(reduced.plan_path),
+                    plan=str(reduced.run.plan_path),
                     reduced=str(reduced.run.path) if is_other_run else "",
                     counterexample_headline=reduced.counterexample.headline,
                     tried=reduced.counterexample.tried,

@@ -18,7 +18,7 @@ from splitbrain.archive.store import Run
 from splitbrain.base import clock, system_files
 from splitbrain.base.errors import UsageError
 from splitbrain.base.words import format_count
-from splitbrain.harness.campaigns.executors import open_workers
+from splitbrain.harness.campaigns.executors import choose_jobs, open_workers
 from splitbrain.harness.campaigns.headroom import JobRange
 from splitbrain.harness.campaigns.hunt.campaign import DEFAULT_LIMIT_S, Hunt
 from splitbrain.harness.campaigns.hunt.record import describe_hunt_configuration
@@ -114,7 +114,7 @@ def main(argv: Sequence[str]) -> int:
     if plans:
         parts.append(_NightlyPart(campaign=runs, plans=plans, jobs=args.jobs))
     for hunt in hunts:
-        jobs = args.jobs or hunt.choose_jobs(args.executor)
+        jobs = args.jobs or choose_jobs(hunt.swarm.test, args.executor)
         parts.append(_NightlyPart(campaign=hunt, plans=[hunt.swarm.plan], jobs=jobs))
     results = _run_parts(parts, args)
     last = results[-1]

@@ -12,7 +12,7 @@ from splitbrain.archive.store import Run, default_store, reject_planted_link
 from splitbrain.base.errors import UsageError
 from splitbrain.base.output import warn
 from splitbrain.harness.campaigns.executors import open_workers
-from splitbrain.harness.campaigns.reproducing import DEFAULT_RUNS, Reproduction
+from splitbrain.harness.campaigns.reproducing import DEFAULT_RUNS, Reproduction, list_plans
 from splitbrain.harness.campaigns.runner import run_campaign
 from splitbrain.harness.cli.result_output import print_result
 from splitbrain.harness.cli.stored_runs import find_latest, find_run, open_trusted, parse_run_path
@@ -30,8 +30,8 @@ from splitbrain.interfaces.protocols import Option
 def build_parser() -> Parser:
     parser = Parser(
         prog="splitbrain replay",
-        description="Rerun a simulated run and verify that it is identical. On a real cluster, rerun the plan of a"
-        " violation until its finding shows again.",
+        description="Rerun a simulated run and verify that it is identical. On a real cluster, rerun a violation"
+        " until its finding shows again. Every second run repeats only the faults that came just before it.",
         epilog=_EXAMPLES,
     )
     parser.add_argument(
@@ -94,7 +94,7 @@ def _reproduce(run: Run, args: argparse.Namespace) -> int:
             f"{run.path} has no finding to reproduce. To rerun it, pass its plan.json to `splitbrain run`."
         )
     require_available(test)
-    campaign = Reproduction(test.plan, original, args.runs or DEFAULT_RUNS)
+    campaign = Reproduction(list_plans(run, test), original, args.runs or DEFAULT_RUNS)
     with open_workers(1, None, [test.plan]) as workers:
         result = run_campaign(campaign, workers, args.store or default_store())
     rerun = campaign.shown_in

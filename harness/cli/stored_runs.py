@@ -79,7 +79,7 @@ def read_hunt(path: Path) -> HuntReport | None:
     findings = []
     for finding in report.findings:
         run, reduced = locate(finding.run), locate(finding.reduced)
-        plan = str(Path(reduced or run, "plan.json"))
+        plan = str(Run(Path(reduced or run)).plan_path)
         findings.append(msgspec.structs.replace(finding, run=run, reduced=reduced, plan=plan))
     problems = tuple(msgspec.structs.replace(problem, run=locate(problem.run)) for problem in report.problems)
     return msgspec.structs.replace(report, page=str(path / "hunt.html"), findings=tuple(findings), problems=problems)

@@ -201,6 +201,7 @@ class FaultKind:
         is_custom: Whether it is a custom fault, which only the plan that declares it can use.
         records_changes: Whether all that it changes is in the undo log, as when it acts only through the cluster's
             fault interfaces. If not, a killed run tells the user to check its nodes.
+        milder: A fault type that does only part of what this one does, which `shrink` tries in its place; "" for none.
         timeout_s: The time limit for injecting or healing it, in seconds; 0 for the default.
         real_event: The production failure that it models, as a sentence.
         differs: Where the injected fault does more or less than that; "" if no difference is known.
@@ -235,6 +236,7 @@ class FaultKind:
     real_event: str = ""
     differs: str = ""
     has_shape: bool = False
+    milder: str = ""
 
     def __post_init__(self) -> None:
         try:

@@ -299,6 +299,7 @@ POWER: Final = FaultKind(
     is_instant=True,
     effect="kills",
     loses_unsynced=True,
+    milder="kill",
     noun="power loss",
     verbs=Verbs(start=("loses power", "lose power"), end=STARTS_AGAIN),
     real_event=(

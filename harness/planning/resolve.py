@@ -23,6 +23,7 @@ from splitbrain.harness.faults.catalogue import (
     validate_names,
 )
 from splitbrain.harness.faults.clock import explain_unbounded
+from splitbrain.harness.faults.schedule.repetition import repeat_faults
 from splitbrain.harness.faults.schedule.validation import check_programs, check_targets
 from splitbrain.harness.faults.targets import with_nodes_for_services
 from splitbrain.harness.planning import plan_guarantees
@@ -115,6 +116,9 @@ def _complete_plan(selection: Selection, survey: Survey) -> Plan:
     plan = msgspec.structs.replace(plan, options=options, nodes=_count_nodes(selection, surveyed))
     plan = sample_choices(with_nodes_for_services(plan))
     _check_numbers(plan)
+    if plan.repeat_faults and plan.faults:
+        faults = repeat_faults(plan.faults, plan.time_limit_s, plan.seed)
+        plan = msgspec.structs.replace(plan, faults=faults, repeat_faults=msgspec.UNSET)
     if selection.given is not None and "check_timeout_s" not in {*selection.given, *selection.system.defaults}:
         plan = msgspec.structs.replace(plan, check_timeout_s=plan.default_check_timeout_s)
     _check_passwords(plan)

@@ -63,6 +63,7 @@ CONDITIONS: Final[dict[str, Sequence[Condition]]] = {
     "interval_s": [*SAMPLED, TARGETED],
     "duration_s": [*SAMPLED, TARGETED],
     "combine": [Condition("two fault types in --nemesis", _may_overlap)],
+    "repeat_faults": [Condition("a list of `faults`", lambda run: bool(run.plan.faults))],
     "rate": [Condition(GENERATED.needs, _uses_rate)],
     "check": [Condition("the name of a guarantee", lambda run: bool(run.plan.check))],
     **{f"options.{name}": [GENERATED] for name in ("keys", "ops-per-key", "reads", "steps", "write-once")},

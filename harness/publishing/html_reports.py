@@ -9,11 +9,9 @@ import sys
 from collections.abc import Iterator, Sequence
 from importlib.metadata import version
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
-import msgspec
-
-from splitbrain.archive.store import Run
+from splitbrain.archive.store import SHRUNK_PLAN_FILE, Run
 from splitbrain.base import commands, plugin_files
 from splitbrain.base.errors import InfrastructureError, StoreError
 from splitbrain.base.output import warn
@@ -50,7 +48,6 @@ def render_run_report(run: Run, result: Result, counterexample: Counterexample, 
     """Render the HTML report of a stored run. `stored` has its history and logs, from `counterexamples.load_stored`."""
     # Logs and messages are shown around the decisive step of the counterexample.
     decisive_ns = next((step.time_ns for step in counterexample.moments if step.decisive), None) or 0
-    shrunk = _parse_json_object(run.read_optional("shrunk.json"))
     wall_ns = None
     if stored.origin and not _is_simulated(result):
         wall_ns = stored.origin.wall_ns
@@ -62,9 +59,8 @@ def render_run_report(run: Run, result: Result, counterexample: Counterexample, 
         levels=check_levels(result, stored.sources.history),
         logs=stored.read_log_lines(decisive_ns),
         messages=_read_messages(run, stored, decisive_ns),
-        commands=tuple(_suggest_commands(run, result, is_shrunk=bool(shrunk or counterexample.tried))),
+        commands=tuple(_suggest_commands(run, result, is_shrunk=bool(counterexample.tried))),
         versions=tuple(_describe_versions(run)),
-        shrunk=shrunk,
         wall_ns=wall_ns,
     )
     return render_html(content).encode(errors="backslashreplace")
@@ -167,20 +163,19 @@ def _suggest_commands(run: Run, result: Result, *, is_shrunk: bool) -> Iterator[
     if directory.is_relative_to(Path.cwd()):
         directory = directory.relative_to(Path.cwd())
     path = shlex.quote(str(directory))
-    can_shrink = result.outcome == "violation" and not is_shrunk
-    shrink_command = plugin_files.add_to_command(f"splitbrain shrink {path}")
     replay_command = plugin_files.add_to_command(f"splitbrain replay {path}")
 
+    if run.is_shrunk:
+        plan_file = shlex.quote(str(directory / SHRUNK_PLAN_FILE))
+        yield "Run the shrunk plan", plugin_files.add_to_command(f"splitbrain run {plan_file}")
     if result.outcome == "violation" and not _is_simulated(result):
         yield "Rerun it until the finding shows", replay_command
     if result.repeat:
         yield "The same run", plugin_files.add_to_command(add_directory(result.repeat, directory))
+    if result.outcome == "violation" and not is_shrunk:
+        yield "Shrink it and write a regression test", plugin_files.add_to_command(f"splitbrain shrink {path}")
     if _is_simulated(result):
-        if can_shrink:
-            yield "Shrink it and write a regression test", shrink_command
         yield "Replay it", replay_command
-    elif can_shrink:
-        yield "Shrink it to the faults that it needs", shrink_command
     yield "Check the recorded history again", plugin_files.add_to_command(f"splitbrain check {path}")
 
 
@@ -250,11 +245,3 @@ def _describe_versions(run: Run) -> Iterator[tuple[str, str]]:
 
 def _join_present(*words: str | None) -> str:
     return " ".join(word for word in words if word)
-
-
-def _parse_json_object(content: bytes) -> dict[str, Any]:
-    """Parse a JSON object; {} for anything else."""
-    try:
-        return dict(msgspec.json.decode(content))
-    except (TypeError, ValueError, msgspec.MsgspecError, RecursionError):
-        return {}

@@ -13,7 +13,7 @@ Limitations: `execute` must run in the main thread of a process, because it hand
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import replace
 from pathlib import Path
@@ -62,6 +62,7 @@ def execute(
     cpu_limit_s: float | None = None,
     service_limit_s: float | None = None,
     extra_monitors: Sequence[type[Monitor]] = (),
+    only_for: Collection[str] | None = None,
     driver: Driver | None = None,
 ) -> FinishedRun:
     """Run a test and analyze its history. Writes no reports; see `save_run`.
@@ -75,6 +76,7 @@ def execute(
         cpu_limit_s: For a simulated run: the CPU seconds after which it fails (`cpu_limit.py`).
         service_limit_s: The run fails if no operation succeeds within this time after its nodes have started.
         extra_monitors: Monitors that the caller wants, whatever the plan says.
+        only_for: If only these guarantees matter, the monitors of the others are omitted, and so are their waits.
         driver: For a real run: the source of its operations and faults, instead of the plan.
 
     Returns:
@@ -99,6 +101,8 @@ def execute(
         observer.on_start(environment)
 
     monitors = [*choose_monitors(test.plan), *extra_monitors]
+    if only_for is not None:
+        monitors = [monitor for monitor in monitors if monitor.guarantee in ("", *only_for)]
     controller = Controller(test, environment, run, observers, monitors, driver or PlanDriver(), service_limit_s)
     failure = _run_controller(controller, cpu_limit_s)
     controls = controller.controls
@@ -283,5 +287,4 @@ def _add_simulation(finished: FinishedRun, environment: SimEnvironment) -> Finis
         history_digest=digest_of(finished.run.history_path),
         logs=logs,
         recording=environment.recording() if environment.record else None,
-        memory=environment.streams().memory(),
     )

@@ -19,7 +19,6 @@ if TYPE_CHECKING:
     from splitbrain.interfaces.recording import Recording
     from splitbrain.plan import Plan
     from splitbrain.plan.script import FileOperation
-    from splitbrain.randomness.timed_draws import Memory
     from splitbrain.verdicts.result import Result
 
 
@@ -45,7 +44,6 @@ class FinishedRun:
         history_digest: A hash of the history's bytes.
         logs: The lines of each node's log.
         recording: What `execute` was asked to record.
-        memory: Which random numbers were generated when, if the plan's world notes them (`randomness/timed_draws.py`).
     """
 
     test: Test
@@ -61,7 +59,6 @@ class FinishedRun:
     history_digest: str = ""
     logs: Mapping[str, Sequence[str]] = field(default_factory=dict)
     recording: Recording | None = None
-    memory: Memory = field(default_factory=dict)
 
     def __repr__(self) -> str:
         return f"<run of {self.result.title} with seed {self.plan.seed}: {self.result.outcome}>"

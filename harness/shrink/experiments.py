@@ -1,48 +1,77 @@
-"""Decides which excerpt of a failing run to try next on a real cluster, and interprets the results.
+"""Decides which faults of a failing run to try next.
 
-A run takes seconds, and even the right faults fail only in some runs. So no candidate is tried many times in a row. The
-candidates take turns, and the first failure of a smaller one makes it the best:
+Even the right faults fail only in some runs. One failure shows that they suffice, but a trial that passes shows little.
+So no candidate is tried many times in a row. They take turns, and a smaller one becomes the best at its first failure:
 
-1. Until one fails, the guesses take turns. The first ones get more of them.
-2. Then the best excerpt takes turns with its smaller ones. Its own runs count how often it fails, and the others are
-the controls: each omits one fault. An excerpt with many faults first loses them in blocks. 3. An excerpt that turns out
-to fail rarely is replaced by a larger one that fails often.
-
-Limitations: the counts include the failure that made an excerpt the best one, so they are a little too high on average.
+1. Until one fails, the guesses take turns. A guess that passes gets longer trials.
+2. Then the best candidate takes turns with its reductions: without a fault type, without half of its faults, without
+   one fault, with a milder fault. This is delta debugging (Zeller and Hildebrandt, 2002) with repeated trials.
+3. A candidate that fails rarely gets longer trials. Meanwhile, a larger one that fails often is the best.
 """
 
 from __future__ import annotations
 
+import math
 from collections import defaultdict
-from collections.abc import Sequence
-from dataclasses import dataclass
-from math import comb
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field, replace
 from typing import Final, Literal, NamedTuple
 
-from splitbrain.harness.shrink.suspects import Excerpt, Suspect, excerpt_around
+from splitbrain.harness.faults.schedule.pacing import WAIT_SHARE
+from splitbrain.harness.shrink.suspects import Suspects, build_sequence, close_gaps
+from splitbrain.plan import Plan
+from splitbrain.plan.script import PlannedFault
 
 TrialOutcome = Literal["same", "other", "none", "unknown"]
 """Whether a run showed the same anomaly, only another one, or none. "unknown": it could not be executed or checked."""
-RUNS_MAX: Final = 10
-"""The most runs of one excerpt."""
-CONFIRMING_FAILURES: Final = 5
-"""An excerpt that has failed this often needs no more runs."""
-CONTROLS_MIN: Final = 4
-"""The fewest runs without a fault before that fault counts as settled."""
-SINGLES_MAX: Final = 4
-"""Up to this many faults are removed one by one."""
-RARE_RUNS: Final = 6
-RARE_SHARE: Final = 0.3
-"""An excerpt is rare if a smaller fraction than this fails, in at least RARE_RUNS runs."""
-SIGNIFICANCE: Final = 0.05
-"""The largest p-value at which a fault counts as needed."""
+FEW_FAULTS: Final = 4
+"""While the best candidate has more, the guesses continue, and it is not confirmed."""
+LENGTH_S_MAX: Final = 60.0
+"""No trial is longer, unless the failing run was."""
+TAIL_S: Final = 1.5
+"""How long clients work after the faults, at least."""
+GUESS_RUNS: Final = 2
+"""After this many trials, a guess is tried for twice as long."""
+CONFIRMING_FAILURES: Final = 3
+RUNS_MIN: Final = 4
+"""The fewest trials before a reduction is given up, or a candidate counts as rare."""
+EXPECTED_FAILURES: Final = 3
+"""A reduction is given up once the best candidate would have failed this often. That loses 5 % of equally good ones."""
 UNKNOWN_MAX: Final = 3
 """The experiments end after this many runs in a row that could not be executed or checked."""
 
 
+class Limits(NamedTuple):
+    """What trials are worth trying in an environment.
+
+    Attributes:
+        length_s_min: The shortest main phase.
+        runs_max: The most trials of one candidate.
+        share_min: A candidate is rare if a smaller fraction of its trials fails.
+    """
+
+    length_s_min: float
+    runs_max: int
+    share_min: float
+
+
+REAL: Final = Limits(length_s_min=4.0, runs_max=8, share_min=0.4)
+SIMULATED: Final = Limits(length_s_min=2.0, runs_max=30, share_min=0.0)
+"""Simulated trials are cheap, and a rare failure is as good as any, because its seed reproduces it."""
+
+
+@dataclass(frozen=True)
+class Candidate:
+    """Some faults of the failing run, repeated for `length_s` seconds. `faults` is how a plan lists the `suspects`."""
+
+    faults: tuple[PlannedFault, ...]
+    length_s: float
+    suspects: Suspects = field(compare=False)
+
+
 @dataclass
 class TrialCount:
-    """The runs of one plan.
+    """The trials of one candidate.
 
     Attributes:
         runs: How many were checked.
@@ -60,143 +89,147 @@ class TrialCount:
     def begun(self) -> int:
         return self.runs + self.running
 
-    @property
-    def is_rare(self) -> bool:
-        return self.runs >= RARE_RUNS and self.failures < RARE_SHARE * self.runs
-
-
-def is_needed(with_fault: TrialCount, without: TrialCount) -> bool:
-    """Whether only runs with a fault failed, and the difference is significant (Fisher's exact test, one-sided).
-
-    >>> with_fault = TrialCount(runs=5, failures=3)
-    >>> is_needed(with_fault, without=TrialCount(runs=8)), is_needed(with_fault, without=TrialCount(runs=2))
-    (True, False)
-    """
-    if without.failures:
-        return False
-    # If the fault made no difference, the failures could have fallen on any of the runs. The p-value is the fraction of
-    # those arrangements in which they all fall on runs with the fault.
-    failures = with_fault.failures
-    return comb(with_fault.runs, failures) <= SIGNIFICANCE * comb(with_fault.runs + without.runs, failures)
-
-
-def describe_control(fault: str, without: TrialCount, *, is_certain: bool) -> str:
-    """Describe the control runs without a fault. `fault` is a phrase such as "a kill of the leader"."""
-    if not without.runs:
-        return f"May need {fault}; it was not tested without it."
-    if without.failures:
-        return f"It also fails without {fault}, in {without.failures} of {without.runs} runs."
-    counts = f"0 of {without.runs} runs fail without it"
-    if without.others:
-        counts = f"without it, 0 of {without.runs} runs show this anomaly, and {without.others} show another"
-    claim = "Needs" if is_certain else "May need"
-    return f"{claim} {fault}; {counts}."
-
-
-class _Turn(NamedTuple):
-    """An excerpt that deserves another run. The one with the lowest `priority` runs next."""
-
-    priority: float
-    excerpt: Excerpt
-
 
 class Experiments:
-    """The trials of one finding. Call `begin_next`, execute the run, and pass its result to `add`.
+    """The search for one finding. Call `choose_next` and `begin`, execute the trial, and pass its result to `add`.
 
     Args:
-        guesses: From `guess_excerpts`.
-        last_s: When the witness ended.
+        plan: The failing run's.
+        guesses: From `guess_causes`.
 
     Attributes:
-        counts: The runs of each excerpt.
+        counts: The trials of each candidate.
+        length_s_max: The longest main phase of a trial.
     """
 
-    def __init__(self, guesses: Sequence[Excerpt], last_s: float) -> None:
-        self.counts: defaultdict[Excerpt, TrialCount] = defaultdict(TrialCount)
-        self._guesses = guesses
-        self._last_s = last_s
+    def __init__(self, plan: Plan, guesses: Sequence[Suspects], limits: Limits) -> None:
+        self.counts: defaultdict[Candidate, TrialCount] = defaultdict(TrialCount)
+        self.length_s_max = max(plan.time_limit_s, LENGTH_S_MAX) if plan.operations is None else plan.time_limit_s
+        self._plan = plan
+        self._limits = limits
         self._consecutive_unknown = 0
+        self.guesses = list(dict.fromkeys(self.build(guess, self._find_shortest_s(guess)) for guess in guesses))
+
+    def build(self, suspects: Suspects, length_s: float) -> Candidate:
+        """Return the candidate with these faults."""
+        if self._plan.operations is not None:  # listed operations keep their times, so the faults must too
+            return Candidate(tuple(suspect.planned for suspect in suspects), self._plan.time_limit_s, suspects)
+        return Candidate(build_sequence(suspects, self._plan.node_names()), length_s, suspects)
 
     @property
-    def best(self) -> Excerpt | None:
-        """The smallest excerpt that fails often, or else the smallest that failed at all."""
+    def best(self) -> Candidate | None:
+        """The simplest candidate that fails often, or else the simplest that has failed at all."""
+        failing = [candidate for candidate, count in self.counts.items() if count.failures]
+        return min(failing, key=lambda candidate: (self._is_rare(candidate), *_rank(candidate)), default=None)
 
-        def rank(excerpt: Excerpt) -> tuple[bool, int, int]:
-            count = self.counts[excerpt]
-            return count.is_rare, len(excerpt.faults), -count.failures
+    @property
+    def has_given_up(self) -> bool:
+        """Whether the latest trials could not be executed or checked."""
+        return self._consecutive_unknown >= UNKNOWN_MAX
 
-        failing = [excerpt for excerpt, count in self.counts.items() if count.failures]
-        return min(failing, key=rank, default=None)
-
-    def begin_next(self) -> Excerpt | None:
-        """Return the excerpt to run now; None if more runs would add little."""
-        if self._consecutive_unknown >= UNKNOWN_MAX:
-            return None
+    def choose_next(self) -> Candidate | None:
+        """Return the candidate to try now; None if more trials would add little."""
         best = self.best
-        turns = [] if best is None else self._list_reductions(best)
-        if best is None or self.counts[best].is_rare:
-            turns += self._list_guesses()
-        if not turns:
-            return None
-        excerpt = min(turns, key=lambda turn: turn.priority).excerpt
-        self.counts[excerpt].running += 1
-        return excerpt
+        lists = [] if best is None else [self._list_around(best)]
+        if best is None or self._is_rare(best):
+            lists.append(self._list_guesses())
+        elif len(best.faults) > FEW_FAULTS:
+            lists.append([guess for guess in self._list_guesses() if _rank(guess) < _rank(best)])
 
-    def add(self, excerpt: Excerpt, trial: TrialOutcome) -> None:
-        """Count a run that `begin_next` requested."""
-        count = self.counts[excerpt]
+        def cost(turn: tuple[int, Candidate]) -> float:
+            """The first of a list gets twice as much time as the fifth, and three times as much as the ninth."""
+            position, candidate = turn
+            return (self.counts[candidate].begun + 1) * candidate.length_s * (1 + position / 4)
+
+        turns = [turn for candidates in lists for turn in enumerate(candidates)]
+        return min(turns, key=cost)[1] if turns else None
+
+    def begin(self, candidate: Candidate) -> int:
+        """Count a trial as running, and return how many of this candidate have begun before it."""
+        count = self.counts[candidate]
+        count.running += 1
+        return count.begun - 1
+
+    def add(self, candidate: Candidate, outcome: TrialOutcome) -> None:
+        """Count the result of a trial that has begun."""
+        count = self.counts[candidate]
         count.running -= 1
-        if trial == "unknown":
+        if outcome == "unknown":
             self._consecutive_unknown += 1
             return
         self._consecutive_unknown = 0
         count.runs += 1
-        if trial == "same":
-            count.failures += 1
-        elif trial == "other":
-            count.others += 1
+        count.failures += outcome == "same"
+        count.others += outcome == "other"
 
-    def find_needed(self) -> list[Suspect]:
-        """Return the faults of the best excerpt that the controls show to be needed."""
-        best = self.best
-        if best is None:
-            return []
-        return [fault for fault in best.faults if is_needed(self.counts[best], self.counts[best.without(fault)])]
+    def _is_rare(self, candidate: Candidate) -> bool:
+        count = self.counts[candidate]
+        return count.runs >= RUNS_MIN and 0 < count.failures < self._limits.share_min * count.runs
 
-    def _list_guesses(self) -> list[_Turn]:
-        turns = []
-        for position, guess in enumerate(self._guesses):
-            count = self.counts[guess]
-            if count.begun < RUNS_MAX and not count.is_rare:
-                # The first guess gets 1.5 times as many runs as the second, twice as many as the third, and so on.
-                turns.append(_Turn(priority=(count.begun + 1) * (1 + position / 2), excerpt=guess))
-        return turns
+    def _list_guesses(self) -> list[Candidate]:
+        """List each guess with the length that is due."""
+        due = []
+        for guess in self.guesses:
+            while self.counts[guess].begun >= GUESS_RUNS and guess.length_s < self.length_s_max:
+                guess = self._double(guess)
+            if self.counts[guess].begun < self._limits.runs_max:
+                due.append(guess)
+        return due
 
-    def _list_reductions(self, best: Excerpt) -> list[_Turn]:
-        """List the turns of the best excerpt and of those with fewer faults. All get about equally many runs."""
+    def _list_around(self, best: Candidate) -> list[Candidate]:
+        """List the best candidate and its reductions, as far as they need more trials."""
         best_count = self.counts[best]
-        turns: list[_Turn] = []
-        for smaller in self._list_smaller(best):
-            count = self.counts[smaller]
-            is_settled = count.failures > 0 or (count.runs >= CONTROLS_MIN and is_needed(best_count, count))
-            if count.begun < RUNS_MAX and not is_settled:
-                turns.append(_Turn(priority=count.begun + 1, excerpt=smaller))
-        if best_count.begun < RUNS_MAX and best_count.failures < CONFIRMING_FAILURES:
-            turns.append(_Turn(priority=best_count.begun, excerpt=best))
-        return turns
+        runs = math.ceil(EXPECTED_FAILURES * best_count.runs / best_count.failures)
+        runs = min(max(runs, RUNS_MIN), self._limits.runs_max)
+        due = []
+        for candidate in dict.fromkeys(map(self._lengthen_if_rare, [best, *self._list_reductions(best)])):
+            count = self.counts[candidate]
+            if candidate == best:
+                is_due = count.failures < CONFIRMING_FAILURES and count.begun < self._limits.runs_max
+            else:
+                is_due = not count.failures and count.begun < runs
+            if is_due:
+                due.append(candidate)
+        return due
 
-    def _list_smaller(self, excerpt: Excerpt) -> list[Excerpt]:
-        faults = excerpt.faults
-        if len(faults) <= SINGLES_MAX:
-            return [excerpt.without(fault) for fault in faults]
-        # As in delta debugging (Zeller and Hildebrandt, 2002): each half, then all but one quarter.
-        middle = len(faults) // 2
-        parts = [faults[middle:], faults[:middle]]
-        for quarter in range(4):
-            start = len(faults) * quarter // 4
-            end = len(faults) * (quarter + 1) // 4
-            parts.append(faults[:start] + faults[end:])
-        smaller = [excerpt_around(part, self._last_s) for part in parts]
-        if excerpt.start_s == 0:  # it may need the time before its faults
-            smaller.append(Excerpt(faults[middle:], start_s=0.0, stop_s=excerpt.stop_s))
-        return list(dict.fromkeys(smaller))
+    def _list_reductions(self, best: Candidate) -> Iterator[Candidate]:
+        suspects = best.suspects
+        kinds = dict.fromkeys(suspect.planned.kind for suspect in suspects)
+        subsets = [tuple(suspect for suspect in suspects if suspect.planned.kind != kind) for kind in kinds]
+        subsets.sort(key=len)
+        if len(suspects) > 1:
+            middle = len(suspects) // 2
+            subsets += [suspects[middle:], suspects[:middle]]
+        subsets += [suspects[:index] + suspects[index + 1 :] for index in range(len(suspects))]
+        for index, suspect in enumerate(suspects):
+            subsets += [(*suspects[:index], milder, *suspects[index + 1 :]) for milder in suspect.list_milder()]
+        for subset in subsets:
+            yield self.build(subset, best.length_s)
+        if best.length_s / 2 >= self._find_shortest_s(suspects):
+            yield self.build(suspects, best.length_s / 2)
+
+    def _lengthen_if_rare(self, candidate: Candidate) -> Candidate:
+        while self._is_rare(candidate) and candidate.length_s < self.length_s_max:
+            candidate = self._double(candidate)
+        return candidate
+
+    def _double(self, candidate: Candidate) -> Candidate:
+        return replace(candidate, length_s=min(2 * candidate.length_s, self.length_s_max))
+
+    def _find_shortest_s(self, suspects: Suspects) -> float:
+        """Return the length of a trial in which these faults happen at least once."""
+        length_s = self._limits.length_s_min
+        for suspect in close_gaps(suspects):
+            fault = suspect.planned
+            end_s = suspect.start_s if fault.duration_s is None else suspect.stop_s
+            length_s = max(length_s, end_s + TAIL_S)
+            if fault.until:  # a fault may wait for only a share of the main phase
+                waited_s = suspect.stop_s - suspect.start_s - (fault.duration_s or 0.0)
+                length_s = max(length_s, waited_s / WAIT_SHARE + TAIL_S)
+        return min(float(math.ceil(length_s)), self.length_s_max)
+
+
+def _rank(candidate: Candidate) -> tuple[int, int, float]:
+    """Simpler candidates sort first: those with fewer faults, then with milder ones, then with shorter trials."""
+    milder_forms = sum(len(suspect.list_milder()) for suspect in candidate.suspects)
+    return len(candidate.faults), milder_forms, candidate.length_s

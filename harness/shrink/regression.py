@@ -1,52 +1,46 @@
-"""Writes the test that `splitbrain shrink` generates, for pasting into a test suite."""
+"""Writes the result of `splitbrain shrink`: a short TOML plan that can be committed as a regression test."""
 
 from __future__ import annotations
 
-import re
-from pprint import pformat
-from typing import Any, Final
+import textwrap
+from collections.abc import Sequence
+from typing import Final
+
+import msgspec
 
 from splitbrain.base.output import escape_line
 from splitbrain.harness.planning.selection import select
 from splitbrain.harness.planning.spec import find_changed_fields, find_unused
+from splitbrain.harness.planning.test import Test
 from splitbrain.plan import Plan
-from splitbrain.verdicts.verdict import Anomaly
 
-TEST_TEMPLATE: Final = '''"""{sentence}
-
-Found and shrunk by splitbrain; `splitbrain replay` shows each step.
-"""
-
-from splitbrain import run_plan
-
-PLAN = {plan}
+COMMENT_WIDTH: Final = 100
+ALWAYS_WRITTEN: Final = ("workload", "on", "nodes", "time_limit_s")
+"""The defaults of these fields depend on the others."""
 
 
-def {name}():
-    # These operations suffice to show the bug, but not to prove a correct system valid: it may even reject them.
-    # So this test complements those that call assert_valid() on whole runs.
-    run_plan(PLAN).assert_no_violation()
-'''
+def format_plan(plan: Plan, test: Test, comments: Sequence[str] = ()) -> str:
+    """Return a plan as TOML, without its passwords and without the settings that have their default.
 
-
-def name_test(anomaly: Anomaly) -> str:
-    """Return the name of the test's function, which also names its file."""
-    return "test_no_" + re.sub(r"\W", "_", anomaly.name)
-
-
-def render_test(plan: Plan, anomaly: Anomaly) -> str:
-    """Return the source of a Python test that fails as long as this plan shows an anomaly."""
-    sentence = escape_line(anomaly.sentence).replace("\\", "\\\\").replace('"', '\\"')  # escaped for the docstring
-    fields = pformat(_find_needed_fields(plan), width=110, sort_dicts=False)
-    return TEST_TEMPLATE.format(sentence=sentence, plan=fields, name=name_test(anomaly))
-
-
-def _find_needed_fields(plan: Plan) -> dict[str, Any]:
-    """The fields and options that differ from the defaults of the plan's system, and still apply after shrinking."""
-    selection = select(plan)
+    Args:
+        test: Has the plan's system and workload. Unless it is simulated, the seed is left out, so that every run has
+            different timing.
+        comments: Sentences for the top of the file.
+    """
+    selection = select(plan, system=test.system, workload=test.workload)
     fields = find_changed_fields(selection)
     for path in find_unused(fields, selection):
         table, _, name = path.rpartition(".")
         settings = fields[table] if table else fields
         del settings[name]
-    return fields
+
+    names = {*fields, *ALWAYS_WRITTEN, "seed"} - {"services"}  # `resolve` finds those again
+    if not test.environment.is_simulated:
+        names.remove("seed")
+    masked = msgspec.to_builtins(plan.masked())
+    masked["options"] = {name: masked["options"][name] for name in fields.get("options", ())}
+    masked["thresholds"] = {name: bound for name, bound in masked["thresholds"].items() if bound is not None}
+    written = {name: value for name, value in masked.items() if name in names and value != {}}
+
+    lines = [line for comment in comments for line in textwrap.wrap(escape_line(comment), COMMENT_WIDTH)]
+    return "".join(f"# {line}\n" for line in lines) + msgspec.toml.encode(written).decode()

@@ -1,8 +1,7 @@
-"""Builds short plans from the faults of a failing run on a real cluster.
+"""Finds the faults of a failing run, and rewrites some of them as a short sequence that can be repeated.
 
-Such a run is not deterministic: next time, another node may be the leader. So a plan names its targets by the roles
-that they had, and keeps the triggers of its faults. It has only some of the faults, and lasts only as long as these
-need.
+In another run, another node may be the leader, and elections take more or less time. So a sequence names its targets by
+the roles that they had, and its faults wait for each other instead of for fixed times.
 
 Limitations: a fault keeps its target if the roles of its nodes are unknown.
 """
@@ -11,12 +10,12 @@ from __future__ import annotations
 
 from collections.abc import Container, Sequence
 from dataclasses import dataclass
+from dataclasses import replace as replace_fields
 from typing import Final
 
 from msgspec.structs import replace
 
 from splitbrain.harness.faults.catalogue import find_fault
-from splitbrain.harness.faults.schedule.pacing import WAIT_SHARE
 from splitbrain.harness.faults.targets import (
     ALL_COORDINATORS,
     FOLLOWER,
@@ -32,16 +31,10 @@ from splitbrain.history.op import Op
 from splitbrain.plan import Plan
 from splitbrain.plan.script import SAME_NODE, PlannedFault, split_target
 
-LEAD_IN_S: Final = 1.5
-"""How long clients work before the first fault of a short plan."""
-TAIL_S: Final = 1.0
-"""How long they work after the last one, at least."""
-TAIL_MAX_S: Final = 4.0
-"""How long they may work after the last one, if the witness ended that late."""
-SCENARIO_GAP_S: Final = 0.25
-"""Faults that name no scenario are grouped into one if they overlap, or if one follows the other within this time."""
-LAST_SCENARIOS: Final = 3
-_BY_ROLE: Final = (SAME_NODE, LEADER, VOTER, LOCK_HOLDER, LEASE_HOLDER, "followers", "all")
+PAUSE_S_MIN: Final = 0.1
+PAUSE_S_MAX: Final = 1.0
+"""The bounds of the pause before a scenario, in which clients write."""
+_BY_ROLE: Final = (SAME_NODE, LEADER, VOTER, SPARED, LOCK_HOLDER, LEASE_HOLDER, "followers", "all")
 """Targets that are roles already, and so mean the same in every run."""
 
 
@@ -54,6 +47,7 @@ class Suspect:
         position: Its index in that list.
         window: Which nodes it affected, and when.
         start_s, stop_s: When it was active, in seconds of the main phase.
+        offset_s: How long after the first fault of its scenario it began.
     """
 
     planned: PlannedFault
@@ -61,29 +55,26 @@ class Suspect:
     window: FaultWindow
     start_s: float
     stop_s: float
+    offset_s: float = 0.0
+
+    def list_milder(self) -> list[Suspect]:
+        """List its milder forms: another fault type, as a kill for a power loss, and the fault without its trigger."""
+        fault = self.planned
+        milder = []
+        if kind := find_fault(fault.kind).milder:
+            milder.append(replace(fault, kind=kind))
+        if fault.after is not None:
+            target = "one" if fault.target == SAME_NODE else fault.target
+            milder.append(replace(fault, after=None, at_s=self.start_s, target=target))
+        return [replace_fields(self, planned=planned) for planned in milder]
 
 
-@dataclass(frozen=True)
-class Excerpt:
-    """Some faults of the failing run, and the part of its main phase that is rerun.
-
-    Attributes:
-        faults: In the order in which they began.
-        start_s, stop_s: Seconds of the failing run's main phase.
-    """
-
-    faults: tuple[Suspect, ...]
-    start_s: float
-    stop_s: float
-
-    def without(self, fault: Suspect) -> Excerpt:
-        """Return the control of an experiment: the same span of time without one fault."""
-        rest = tuple(other for other in self.faults if other is not fault)
-        return Excerpt(rest, self.start_s, self.stop_s)
+Suspects = tuple[Suspect, ...]
+"""Some faults of the failing run, in the order in which they began."""
 
 
-def find_suspects(plan: Plan, events: Sequence[Op]) -> list[Suspect]:
-    """Return the faults that a run injected, by time.
+def find_suspects(plan: Plan, events: Sequence[Op]) -> Suspects:
+    """Return the faults that a run injected.
 
     Args:
         plan: Lists the run's faults, as its exact plan does.
@@ -95,135 +86,137 @@ def find_suspects(plan: Plan, events: Sequence[Op]) -> list[Suspect]:
         if op.starts and isinstance(op.value, dict) and "planned" in op.value:
             positions[op.value.get("fault")] = op.value["planned"]
     suspects = []
+    scenario_starts_s: dict[str, float] = {}
     for window in fault_windows(events):
         position = positions.get(window.id)
         if position is None or position >= len(faults):
             continue
         start_s = window.start_ns / 1e9
-        stop_s = plan.time_limit_s
-        if window.stop_ns is not None:
-            stop_s = min(window.stop_ns / 1e9, stop_s)
+        stop_s = plan.time_limit_s if window.stop_ns is None else window.stop_ns / 1e9
+        fault = faults[position]
+        scenario_start_s = scenario_starts_s.setdefault(fault.scenario, start_s) if fault.scenario else start_s
         suspect = Suspect(
-            planned=faults[position], position=position, window=window, start_s=start_s, stop_s=max(start_s, stop_s)
+            planned=fault,
+            position=position,
+            window=window,
+            start_s=start_s,
+            stop_s=max(start_s, stop_s),
+            offset_s=start_s - scenario_start_s,
         )
         suspects.append(suspect)
-    return suspects
+    return tuple(suspects)
 
 
-def guess_excerpts(suspects: Sequence[Suspect], first_s: float, last_s: float, length_s: float) -> list[Excerpt]:
-    """Return the excerpts that may reproduce a failure, the most promising first.
+def guess_causes(suspects: Suspects, first_s: float, last_s: float) -> list[Suspects]:
+    """Return the sets of faults that may reproduce a finding, the most promising first.
 
     Args:
         suspects: All faults of the run.
-        first_s, last_s: When the first operation of the witness began, and when its last one ended.
-        length_s: The length of the main phase.
+        first_s, last_s: The last evidence that all was well, and the first of the damage.
     """
-    scenarios = _group_scenarios([fault for fault in suspects if fault.start_s <= last_s])
-    before = [scenario for scenario in scenarios if _end_s(scenario) < first_s]
-    during = scenarios[len(before) :]
-    # The cause is most often in the scenario in which the witness begins or ends, or just before.
+    earlier = tuple(fault for fault in suspects if fault.start_s <= last_s)
+    bursts = group_bursts(earlier)
+    if not bursts:
+        return [()]
+    first = sum(_find_end_s(burst) < first_s for burst in bursts)  # the first burst that was active in between
+    first = min(first, len(bursts) - 1)
+    # Often one burst causes the damage, and the next one reveals it.
     choices = [
-        during[:1],  # the scenario in which the witness begins
-        before[-1:] + during[:1],  # that one, and the one before it
-        during[-1:],  # the scenario in which the witness ends
-        during[:2],
-        during[-2:],
-        before[-2:] + during,
+        [bursts[first]],
+        bursts[-1:],
+        bursts[max(0, first - 1) : first + 1],
+        bursts[-2:],
+        bursts[max(0, first - 2) :],
+        bursts,
+        [],
+        *([burst] for burst in reversed(bursts)),
     ]
-    guesses = [excerpt_around(_flatten(choice), last_s) for choice in choices]
-    # The last guess keeps the beginning, since a server may first have to fill its log.
-    guesses.append(Excerpt(_flatten(scenarios), start_s=0.0, stop_s=min(length_s, last_s + TAIL_S)))
-    if not during and before:
-        # Try the last scenario before the witness first, and the run without faults second.
-        guesses.insert(0, guesses[1])
-    if len(scenarios) > 2 * LAST_SCENARIOS:  # one burst of a long run often causes what another one reveals
-        guesses.insert(0, excerpt_around(_flatten(scenarios[-LAST_SCENARIOS:]), last_s))
+    guesses = []
+    for choice in choices:
+        chosen = [fault for burst in choice for fault in burst]
+        guesses.append(tuple(fault for fault in earlier if fault in chosen or _is_background(fault, chosen)))
     return list(dict.fromkeys(guesses))
 
 
-def excerpt_around(faults: Sequence[Suspect], last_s: float) -> Excerpt:
-    """Return the shortest excerpt with these faults. It lasts until the witness's end `last_s` if that follows soon."""
-    if not faults:
-        return Excerpt((), start_s=0.0, stop_s=LEAD_IN_S + TAIL_MAX_S)
-    first_s = min(_find_armed_s(fault) for fault in faults)
-    end_s = _end_s(faults)
-    if end_s < last_s < end_s + TAIL_MAX_S - TAIL_S:
-        end_s = last_s
-    stop_s = end_s + TAIL_S
-    if any(fault.planned.after is not None for fault in faults):
-        stop_s += 2 * TAIL_S  # next time, the trigger's event may come later
-    return Excerpt(tuple(faults), start_s=max(0.0, first_s - LEAD_IN_S), stop_s=stop_s)
+def group_bursts(faults: Suspects) -> list[Suspects]:
+    """Group faults by their scenario. Without scenarios, group those that overlap."""
+    has_scenarios = any(fault.planned.scenario for fault in faults)
+    bursts: dict[str | int, list[Suspect]] = {}
+    previous: list[Suspect] = []
+    for fault in faults:
+        if previous and not has_scenarios and fault.start_s <= _find_end_s(previous):
+            previous.append(fault)
+        else:
+            previous = bursts.setdefault(fault.planned.scenario or fault.position, [])
+            previous.append(fault)
+    return [tuple(burst) for burst in bursts.values()]
 
 
-def _find_armed_s(fault: Suspect) -> float:
-    """Return when a fault began or, if it has a trigger, when that began to count its events."""
-    return fault.start_s if fault.planned.after is None else fault.planned.at_s
+def _is_background(fault: Suspect, chosen: Sequence[Suspect]) -> bool:
+    """Whether a fault outside the scenarios, such as a slow link or a crash point, was active with a chosen one."""
+    overlaps = any(fault.start_s <= other.stop_s and other.start_s <= fault.stop_s for other in chosen)
+    return overlaps and not fault.planned.scenario
 
 
-def _flatten(scenarios: Sequence[Sequence[Suspect]]) -> tuple[Suspect, ...]:
-    return tuple(fault for scenario in scenarios for fault in scenario)
-
-
-def _end_s(faults: Sequence[Suspect]) -> float:
+def _find_end_s(faults: Sequence[Suspect]) -> float:
     return max(fault.stop_s for fault in faults)
 
 
-def _group_scenarios(faults: Sequence[Suspect]) -> list[list[Suspect]]:
-    scenarios: list[list[Suspect]] = []
-    for fault in faults:
-        if scenarios and _belongs_to(scenarios[-1], fault):
-            scenarios[-1].append(fault)
-        else:
-            scenarios.append([fault])
-    return scenarios
+# ── from suspects to a plan's faults ─────────────────────────────────────────────────────────────────────────────────
 
 
-def _belongs_to(scenario: Sequence[Suspect], fault: Suspect) -> bool:
-    names = {other.planned.scenario for other in scenario} - {""}
-    if fault.planned.scenario and names:
-        return fault.planned.scenario in names
-    return fault.start_s <= _end_s(scenario) + SCENARIO_GAP_S
+def close_gaps(suspects: Suspects) -> Suspects:
+    """Move faults earlier, so that no more than PAUSE_S_MAX passes between two bursts, and before the first.
+
+    Within a scenario, the time of an omitted fault stays. Or a fault that only let the log grow would seem necessary.
+    """
+    moved = []
+    shift_s = 0.0
+    end_s = 0.0
+    for suspect in suspects:
+        shift_s += max(0.0, suspect.start_s - suspect.offset_s - end_s - PAUSE_S_MAX)
+        end_s = max(end_s, suspect.stop_s)
+        moved.append(replace_fields(suspect, start_s=suspect.start_s - shift_s, stop_s=suspect.stop_s - shift_s))
+    return tuple(moved)
 
 
-# ── from an excerpt to a plan ────────────────────────────────────────────────────────────────────────────────────────
-
-
-def build_short_plan(plan: Plan, excerpt: Excerpt) -> Plan:
-    """Return the failing run's `plan` with only the faults and the length of `excerpt`."""
-    shift_s = excerpt.start_s if plan.operations is None else 0.0  # listed operations keep their times
-    length_s = excerpt.stop_s - shift_s
+def build_sequence(suspects: Suspects, nodes: Sequence[str]) -> tuple[PlannedFault, ...]:
+    """Return a plan's list of only these faults, without the idle time between them."""
+    moved = close_gaps(suspects)
+    # Timed faults become scenarios too, since those wait until the cluster serves. Beside other scenarios they cannot,
+    # because they may overlap several.
+    may_join = not any(suspect.planned.scenario for suspect in moved)
+    targeted = dict(zip(moved, target_by_roles(suspects, nodes), strict=True))
     faults = []
-    previous = None  # the last fault that belongs to a scenario
-    for suspect, fault in zip(excerpt.faults, target_by_roles(excerpt.faults, plan.node_names()), strict=True):
-        if fault.scenario:
-            placed = _place_in_scenario(fault, suspect, previous, shift_s)
-            previous = suspect
-        else:
-            # A timed fault may have waited for another one, which is now gone.
-            placed = replace(fault, at_s=_find_armed_s(suspect) - shift_s)
-        faults.append(replace(placed, at_s=round(max(0.0, placed.at_s), 3), hit=""))
-        if fault.until:
-            # A fault waits for a new leader for at most `WAIT_SHARE` of the run. Leave room for an election that takes
-            # 50% longer than this one did.
-            waited_s = suspect.stop_s - suspect.start_s - (fault.duration_s or 0.0)
-            length_s = max(length_s, min(plan.time_limit_s, 1.5 * waited_s / WAIT_SHARE))
-    return replace(
-        plan,
-        faults=tuple(faults),
-        time_limit_s=round(length_s, 1),
-        stop_on_violation=False,  # a lesser anomaly must not end the run
-    )
+    scenarios = 0
+    for burst in group_bursts(moved):
+        previous = None
+        for suspect in burst:
+            fault = targeted[suspect]
+            if fault.wait_s:  # only a run's first failover may wait so long
+                fault = replace(fault, wait_s=0.0, until="", duration_s=suspect.stop_s - suspect.start_s)
+            if fault.scenario or (may_join and fault.is_timed and fault.duration_s is not None):
+                scenarios += previous is None
+                fault = replace(_place_in_scenario(fault, suspect, previous), scenario=str(scenarios))
+                previous = suspect
+            elif fault.after is None:
+                fault = replace(fault, at_s=suspect.start_s)
+            else:  # the trigger is armed a little before it fired
+                fault = replace(fault, at_s=min(fault.at_s, max(0.0, suspect.start_s - PAUSE_S_MAX / 2)))
+            duration_s = None if fault.duration_s is None else round(fault.duration_s, 3)
+            faults.append(replace(fault, at_s=round(fault.at_s, 3), duration_s=duration_s, hit=""))
+    return tuple(faults)
 
 
-def _place_in_scenario(fault: PlannedFault, suspect: Suspect, previous: Suspect | None, shift_s: float) -> PlannedFault:
-    """In a scenario, a fault counts from the one before it. If that is gone, it begins about when it began before."""
+def _place_in_scenario(fault: PlannedFault, suspect: Suspect, previous: Suspect | None) -> PlannedFault:
+    """Time a fault by the previous one of its scenario. If that is not its original predecessor, use the history."""
     if previous is None:
-        return replace(fault, cue="started", at_s=suspect.start_s - shift_s)
-    if previous.position == suspect.position - 1:
+        return replace(fault, cue="started", at_s=suspect.offset_s or min(max(fault.at_s, PAUSE_S_MIN), PAUSE_S_MAX))
+    if fault.scenario and (previous.position == suspect.position - 1 or fault.cue == "recovered"):
         return fault
-    if previous.planned.scenario == fault.scenario:
+    if suspect.start_s < previous.stop_s:
         return replace(fault, cue="started", at_s=suspect.start_s - previous.start_s)
-    return replace(fault, cue="started", at_s=min(LEAD_IN_S, suspect.start_s - previous.stop_s))
+    return replace(fault, cue="healed", at_s=suspect.start_s - previous.stop_s)
 
 
 def target_by_roles(suspects: Sequence[Suspect], nodes: Sequence[str]) -> list[PlannedFault]:
@@ -262,6 +255,8 @@ def _needs_role_target(suspect: Suspect, positions: Container[int]) -> bool:
     """Whether a fault's target would mean other nodes in a run that has only the faults at these `positions`."""
     fault = suspect.planned
     target, _ = split_target(fault.target)
+    if find_fault(fault.kind).damage == "permanent":  # the plan has chosen a node that may be lost
+        return False
     if target == SAME_NODE and fault.after is None:
         return suspect.position - 1 not in positions
     return fault.links is None and target not in _BY_ROLE and not FOLLOWER.fullmatch(target)

@@ -357,23 +357,18 @@ def _format_replay_command(item: pytest.Item) -> str:
 
 
 def _shrink(finished: FinishedRun) -> list[str]:
-    """Shrink a failing run. Returns the lines for the report, with a listing of the smallest run that still fails."""
-    from splitbrain.harness.publishing.counterexamples import list_finished
+    """Shrink a failing run. Returns the lines for the report: the remaining faults, the counterexample and the plan."""
+    from splitbrain.harness.publishing.counterexamples import build_counterexample_within
     from splitbrain.harness.runs.cpu_limit import discard_quietly
-    from splitbrain.harness.runs.execute import execute, scratch_directory
-    from splitbrain.harness.shrink.candidates import choose_anomalies, find_wanted
-    from splitbrain.harness.shrink.shrinker import shrink_run
+    from splitbrain.harness.shrink.regression import format_plan
+    from splitbrain.harness.shrink.trials import shrink_here
 
-    wanted = choose_anomalies(finished.result)
-    with discard_quietly(), scratch_directory() as directory:
-        shrunk, test = shrink_run(finished, wanted, SHRINK_BUDGET_S)
-        small = execute(test, directory)
-        anomaly = find_wanted(small, wanted)
-        if anomaly is None:
-            return ["not shrunk: the failure does not reproduce. Does the system read the real clock?"]
-        listing = list_finished(small, anomaly)
-    before, after = (f"{size.operations} operations, {size.faults} faults" for size in (shrunk.before, shrunk.after))
-    summary = f"shrunk   {before} → {after}"
-    if not shrunk.is_minimal:
-        summary += " (shrinking timed out)"
-    return [summary, "", listing]
+    with discard_quietly():
+        trials, small = shrink_here(finished, SHRINK_BUDGET_S)
+    lines = [f"shrunk   {sentence}" for sentence in trials.describe()]
+    result = trials.find_result()
+    if small is None or result is None:
+        return lines
+    steps = build_counterexample_within(None, small.result, small.history).moments
+    lines += ["", *(f"{(step.time_ns or 0) / 1e9:8.3f} s  {step.text}" for step in steps)]
+    return [*lines, "", format_plan(result.plan, finished.test)]

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Any, Final
 
 from markupsafe import Markup, escape
@@ -122,7 +122,6 @@ class Content:
         messages: the messages between the nodes of a simulation, by time.
         commands: as (label, command). The first reproduces the run; the others are folded away.
         versions: the software that made the run, as (name, version).
-        shrunk: the content of shrunk.json, if `splitbrain shrink` made the run.
         wall_ns: when the history began, since 1970; None where time is simulated or unknown.
     """
 
@@ -135,7 +134,6 @@ class Content:
     messages: Sequence[NetworkMessage] = ()
     commands: Sequence[tuple[str, str]] = ()
     versions: Sequence[tuple[str, str]] = ()
-    shrunk: Mapping[str, Any] = field(default_factory=dict)
     wall_ns: int | None = None
 
 
@@ -211,7 +209,7 @@ def _list_facts(content: Content) -> Iterator[tuple[str, str]]:
     result = content.result
     if result.plan:
         yield "System", _summarize_system(result.plan)
-    yield "Load", _summarize_load(result, content.shrunk)
+    yield "Load", _summarize_load(result)
     if result.faults or result.plan:
         yield "Faults", describe_faults(result)
     for row in content.counterexample.nodes:
@@ -231,11 +229,9 @@ def _summarize_system(plan: Mapping[str, Any]) -> str:
     return ", ".join(filter(None, (system, nodes, where)))
 
 
-def _summarize_load(result: Result, shrunk: Mapping[str, Any]) -> str:
+def _summarize_load(result: Result) -> str:
     text = format_count(result.counts.operations, "operation")
-    if before := shrunk.get("before"):
-        text = f"shrunk to {text} of {format_number(before['operations'])}"
-    elif isinstance(result.plan.get("concurrency"), int):
+    if isinstance(result.plan.get("concurrency"), int):
         text = f"{format_count(result.plan['concurrency'], 'client')}, {text}"
     if result.duration_ns > 0:
         text += f" in {format_duration(result.duration_ns)}"

@@ -26,7 +26,7 @@ from rich.cells import cell_len, set_cell_size
 from rich.console import Console
 from rich.text import Text
 
-from splitbrain.archive.store import Run
+from splitbrain.archive.store import SHRUNK_PLAN_FILE, Run
 from splitbrain.base.plugin_files import add_to_command
 from splitbrain.base.words import format_count, name_services
 from splitbrain.interfaces.failover import find_failover
@@ -507,6 +507,8 @@ class _ReportWriter:
 
     def _format_reproduce_command(self, run: Run) -> Text:
         path = _quote_run_directory(run)
+        if run.is_shrunk:
+            return _format_command("reproduce", add_to_command(f"splitbrain run {path}/{SHRUNK_PLAN_FILE}"))
         is_simulated = self._find_environment().is_simulated
         can_replay = is_simulated or self._result.outcome == "violation"
         command = f"splitbrain replay {path}" if can_replay else f"splitbrain run {path}/plan.json"

@@ -238,7 +238,7 @@ def _need_a_record_of_every_run(evidence: NightlyEvidence) -> Iterator[NightlyPr
 
 def _needs_no_record(job: Job, directory: str) -> bool:
     run = Run(job.store / directory)
-    if run.read_optional("shrunk.json"):  # it repeats a run that has a record
+    if run.is_shrunk:  # it repeats a run that has a record
         return True
     for manifest in job.manifests.values():
         if manifest.directory == directory and manifest.is_complete and not manifest.made:  # a shard without runs

@@ -62,6 +62,8 @@ NO_ACCESS_TO_LOGS: Final = "no-access-to-logs"
 """An empty file in the directory of a node whose environment never has logs."""
 MISSING_LOG: Final = "missing.txt"
 """Takes the place of a node's log that could not be collected, and holds the reason."""
+SHRUNK_PLAN_FILE: Final = "shrunk.toml"
+"""The short plan that `splitbrain shrink` writes beside one of its failing runs."""
 OMITTED_FILE: Final = "omitted.txt"
 LIMITATIONS_FILE: Final = "limitations.txt"
 """Lists what the run could not test, one sentence per line. Another machine may check the run again."""
@@ -102,6 +104,16 @@ class Run:
     def report_path(self) -> Path:
         """The path of the HTML report."""
         return self.path / "report.html"
+
+    @property
+    def is_shrunk(self) -> bool:
+        """Whether `splitbrain shrink` made it."""
+        return (self.path / SHRUNK_PLAN_FILE).is_file()
+
+    @property
+    def plan_path(self) -> Path:
+        """The file for `splitbrain run`: the short plan of a shrunk run, and otherwise the whole plan."""
+        return self.path / (SHRUNK_PLAN_FILE if self.is_shrunk else "plan.json")
 
     def file(self, name: str) -> Path:
         """Return the path of a file or directory in the run, which need not exist; `name` may have directories.

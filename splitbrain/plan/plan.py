@@ -199,6 +199,8 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
         level: The isolation level at which transactions are checked. `resolve` derives it from `check`, or else from
             the system's guarantee table. Empty for strict serializability.
         faults: An explicit list of faults, instead of random ones. It overwrites `nemesis` with their types.
+        repeat_faults: Whether `faults` repeat until the time limit, with varied timing. `resolve` lists the
+            repetitions, and unsets this field.
         custom_faults: Fault types that the user's commands inject, by name. If unset, it does not affect the digest.
         switchover, membership: The commands of the faults with these names, instead of the system's own API.
         operations: An explicit list of client operations, including final reads, instead of the workload's.
@@ -235,6 +237,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
     check: tuple[str, ...] = ()
     level: str = ""
     faults: tuple[PlannedFault, ...] | None = None
+    repeat_faults: bool | msgspec.UnsetType = msgspec.UNSET
     custom_faults: dict[str, CustomFault] | msgspec.UnsetType = msgspec.UNSET
     switchover: SwitchoverCommands | msgspec.UnsetType = msgspec.UNSET
     membership: MembershipCommands | msgspec.UnsetType = msgspec.UNSET

@@ -37,7 +37,6 @@ IMPORTED_MODULES = (
     "harness.environments",
     "harness.environments.disk",
     "randomness",
-    "randomness.timed_draws",
     "randomness.streams",
     "system_under_test",
 )

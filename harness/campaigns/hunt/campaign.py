@@ -25,8 +25,7 @@ from splitbrain.archive.record import Record
 from splitbrain.archive.store import Run
 from splitbrain.base import clock
 from splitbrain.base.words import format_count, join_words
-from splitbrain.harness.campaigns.executors import count_cores
-from splitbrain.harness.campaigns.headroom import JobRange
+from splitbrain.harness.campaigns.executors import CUSTOM_SERVER_JOBS
 from splitbrain.harness.campaigns.hunt import time_use
 from splitbrain.harness.campaigns.hunt.hunt_run import (
     HuntRun,
@@ -45,7 +44,6 @@ from splitbrain.harness.campaigns.planned_runs import WorkerResult
 from splitbrain.harness.campaigns.runner import Campaign, identify
 from splitbrain.harness.campaigns.tally import INCONCLUSIVE_CODE, CampaignResult, RunTally
 from splitbrain.harness.faults.catalogue import find_fault
-from splitbrain.harness.planning.plan_guarantees import uses_data_directory
 from splitbrain.harness.publishing.records import read_counterexample
 from splitbrain.plan import Plan
 from splitbrain.plan.plan import Fields, name_system
@@ -64,11 +62,6 @@ from splitbrain.verdicts.hunt import (
 from splitbrain.verdicts.verdict import FAILED, are_enough_decided
 
 DEFAULT_LIMIT_S: Final = 300.0
-CUSTOM_SERVER_JOBS: Final = 2
-"""The initial number of concurrent runs of a custom server, if each node has its own directory."""
-JOBS_PER_CORE: Final = 4
-"""A run that waits for a recovery or for a stuck replica takes a slot, but hardly any CPU time."""
-REAL_JOBS_MAX: Final = 8
 LAG: Final = 256
 """How many simulated runs may begin before the result of an earlier one is needed."""
 REPLAY_EVERY: Final = 20
@@ -201,19 +194,6 @@ class Hunt(Campaign):
         self._cells: dict[tuple[str, Column | None], HuntCell] = {}  # by (fault, column); None is the row's total
 
     # ── which runs ─────────────────────────────────────────────────────────────────────────────────────────────────
-
-    def choose_jobs(self, executor: str | None) -> JobRange | None:
-        """Return the number of concurrent runs if --jobs is not given; None for the default of every campaign.
-
-        A real cluster mostly waits. So others fit beside it, unless they would share its nodes or its files.
-        """
-        test = self.swarm.test
-        shares_nodes = test.environment.is_remote or test.environment.attaches
-        if executor is not None or self._is_simulated or shares_nodes or test.system.may_hold_old_data:
-            return None
-        cores = count_cores()
-        minimum = min(cores, CUSTOM_SERVER_JOBS) if uses_data_directory(self.swarm.plan) else 1
-        return JobRange(minimum=minimum, maximum=min(JOBS_PER_CORE * cores, REAL_JOBS_MAX))
 
     def next_run(self) -> HuntRun | None:
         if self._began_ns is None:

@@ -51,7 +51,6 @@ from splitbrain.harness.environments.simulation.trace import FOLD_NUMBERS, Trace
 from splitbrain.harness.environments.simulation.world import World
 from splitbrain.interfaces.recording import Recording
 from splitbrain.randomness.streams import Streams
-from splitbrain.randomness.timed_draws import parse_memory, parse_skips, undo_skips
 
 SPIN_CALLBACKS: Final = 2_000_000
 """This many callbacks in one instant count as a busy loop."""
@@ -93,11 +92,6 @@ class BaseLoop(RejectingLoop):
         self.virtual_ns = 0
         self.steps = 0
         self.exposed: dict[str, Callable[[], Mapping[str, Any]]] = {}
-        if self.world.draws == "by-moment":
-            original_ns = undo_skips(parse_skips(self.world.skips), self.now_ns)
-            streams.key_by_time(original_ns, parse_memory(self.world.remembered))
-        elif self.world.draws == "noted":
-            streams.remember(self.now_ns)
         self._ready = make_ready_queue(self.world, streams.stream("callbacks"))
         self._timers = Timers()
         self._count_cancellation = self._timers.count_cancellation  # bound once, since every timer keeps it

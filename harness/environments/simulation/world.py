@@ -19,7 +19,6 @@ from typing import Any, Final, Literal
 import msgspec
 
 from splitbrain.base.errors import PlanError, suggest_name
-from splitbrain.randomness.timed_draws import parse_skips
 
 PROBABILITY_FIELDS: Final = (
     "loss",
@@ -72,10 +71,6 @@ class World(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=Tru
         drift_ppm: Maximum drift of a host's clocks.
         recovery_crashes: Probability that a starting server is killed while it reads its disk. It restarts 20 ms later.
         entropy: Whether `os.urandom`, `secrets` and `uuid` are "refused" on nodes, or "seeded".
-        draws: "in-turn" draws sequentially, "noted" also records the time of each draw, and "by-moment" keys draws by
-            time (`splitbrain/randomness/timed_draws.py`).
-        remembered: Recorded draws for "by-moment".
-        skips: Time that shrinking removed, for "by-moment".
         state_steps: The number of callbacks between two samples of the nodes' state for the digest; 0 for never.
     """
 
@@ -98,9 +93,6 @@ class World(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=Tru
     drift_ppm: float = 50.0
     recovery_crashes: float = 0.0
     entropy: Literal["refused", "seeded"] = "refused"
-    draws: Literal["in-turn", "noted", "by-moment"] = "in-turn"
-    remembered: str = ""
-    skips: str = ""
     state_steps: int = 1000
 
 
@@ -125,7 +117,6 @@ def read_world(fields: Mapping[str, Any]) -> World:
         probability = getattr(world, name)
         if not 0 <= probability <= 1:
             raise PlanError(f"The simulated world's {name} must be from 0 to 1, found {probability:g}.")
-    parse_skips(world.skips)  # raises if they are malformed
     for name in ("pct_depth", "pct_steps"):
         count = getattr(world, name)
         if count < 1:

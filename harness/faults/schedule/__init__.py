@@ -3,6 +3,7 @@
 - `failovers`  samples the usual schedule: variations of a failover
 - `sampling`   samples the faults of any other plan that names fault types
 - `scenarios`  short sequences of targeted faults, which default runs and hunts sample
+- `repetition` repeats a list of faults with varied timing
 - `validation` checks the lists before the run
 - `script`     the generator that executes a list of faults
 - `pacing`     measures how fast the system elects and recovers, which scenarios wait for

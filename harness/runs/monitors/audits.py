@@ -10,10 +10,13 @@ from splitbrain.harness.runs.controls import Controls
 from splitbrain.harness.runs.monitors.monitor import Monitor
 from splitbrain.harness.runs.probe_loop import Probe
 from splitbrain.history.servers import AGREES
+from splitbrain.verdicts.hierarchy import CONVERGENCE
 
 
 class AuditMonitor(Monitor):
     """Audits a system whose replicas should agree, and can be read."""
+
+    guarantee = CONVERGENCE
 
     def __init__(self, run: Controls) -> None:
         super().__init__(run)
@@ -35,7 +38,7 @@ class AuditMonitor(Monitor):
     def during_main(self) -> AbstractAsyncContextManager[object]:
         test = self.run.test
         # An upgrade restarts servers unannounced, and a range read would find the audit's marks. In a simulation,
-        # audits would delay faults by a time that changes whenever the shrinker removes an operation.
+        # audits would delay faults by a time that changes whenever an operation is removed from the plan.
         is_disturbing = test.plan.upgrade_options or test.workload.reads_ranges or test.environment.is_simulated
         if self._auditor is None or is_disturbing:
             return nullcontext()

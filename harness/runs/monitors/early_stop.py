@@ -2,7 +2,7 @@
 
 In the simulation, virtual time stops during a check, so it runs inline, and the run stays deterministic. On real nodes,
 a check in this process would delay the clients, and the pause would look like an outage. So another process follows the
-history file.
+history file, unless the run is so short that its checks cost less than starting that process.
 
 An anomaly that is allowed must not end a run before it shows a bug. So only guaranteed properties are checked.
 """
@@ -31,6 +31,8 @@ EXIT_POLL_S: Final = 0.5
 AFTER_EXIT_S: Final = 2.0
 """How long the main phase continues after a crash, since the same cause often ends other servers too."""
 LOW_PRIORITY: Final = 10
+INLINE_OPERATIONS_MAX: Final = 2000
+"""A real run with no more planned operations is checked inline."""
 
 FindViolation = Callable[[Op], str]
 """Takes each recorded event. Returns a sentence if the history so far has a violation, and "" otherwise."""
@@ -88,7 +90,7 @@ def watch_for_violation(test: Test, history_path: Path) -> Iterator[FindViolatio
     guaranteed = find_guaranteed(test)
     checkers = [checker for checker in test.checkers if guaranteed.issuperset(checker.info.checked)]
     header = test.workload.header(test.plan)
-    if test.environment.is_simulated:
+    if test.environment.is_simulated or test.plan.rate * test.plan.extended_limit_s <= INLINE_OPERATIONS_MAX:
         watcher = Watcher(header, checkers)
         yield lambda op: watcher.read(msgspec.json.encode(op))
         return

@@ -18,9 +18,12 @@ class Monitor:
     Attributes:
         requirements: The coverage requirements of a run with this monitor, by their name in reports. They are checked
             after the run, also by `splitbrain check`, so they see only what was recorded.
+        guarantee: The one guarantee for which it collects evidence; "" if it has other jobs. The trials of `shrink`
+            omit the monitor, unless their finding violates that guarantee.
     """
 
     requirements: ClassVar[Mapping[str, CoverageRequirement]] = {}
+    guarantee: ClassVar[str] = ""
 
     def __init__(self, run: Controls) -> None:
         self.run = run

@@ -17,6 +17,7 @@ from itertools import count, takewhile
 from typing import Final, NamedTuple
 
 from splitbrain.harness.health import outages
+from splitbrain.harness.health.recovery import LIVENESS
 from splitbrain.harness.health.recovery_times import find_periods_between
 from splitbrain.harness.health.traffic import Attempt, Traffic, collect_traffic, group_by_key
 from splitbrain.harness.runs.background import run_in_background
@@ -42,6 +43,8 @@ UNUSED_NODE_KEYS_MAX: Final = 5
 
 class ServiceMonitor(Monitor):
     """Probes reads and writes whenever they have to work, and records the probes."""
+
+    guarantee = LIVENESS
 
     def __init__(self, run: Controls) -> None:
         super().__init__(run)

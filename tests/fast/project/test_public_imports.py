@@ -7,7 +7,6 @@ import pytest
 
 import splitbrain
 from splitbrain.harness import cli
-from splitbrain.harness.shrink.regression import TEST_TEMPLATE
 from tests.support import ROOT, documents
 
 
@@ -29,7 +28,6 @@ def test_guides_examples_and_generated_files_import_only_public_names(tmp_path, 
     assert cli.main(["init", "my-store"]) == 0
     for file in [*documents.pages(), *(ROOT / "examples").rglob("*.py"), *tmp_path.rglob("*.py")]:
         assert find_private_imports(documents.text(file)) == [], file
-    assert find_private_imports(TEST_TEMPLATE) == []
 
 
 def test_the_version_is_that_of_the_command(capsys):

@@ -19,8 +19,8 @@ def started(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> list[str]:
     """The server commands that `shrink` would have run."""
     commands = []
 
-    def shrink_finding(_run, plan, *_arguments, **_settings):
-        commands.append(plan.options["server"])
+    def shrink_finding(_run, test, *_arguments, **_settings):
+        commands.append(test.plan.options["server"])
         raise UsageError("Far enough.")
 
     monkeypatch.setattr("splitbrain.harness.cli.shrink.shrink_finding", shrink_finding)

@@ -39,7 +39,7 @@ def make_result(ending: str) -> Stub:
     ],
 )
 def test_a_plan_is_rerun_until_its_finding_shows(endings: list[str], words: str, exit_code: int) -> None:
-    campaign = Reproduction(Plan(on="local"), make_result("panic: no entry 7"), runs_max=3)
+    campaign = Reproduction([Plan(on="local")], make_result("panic: no entry 7"), runs_max=3)
     results = map(make_result, endings)
     while not campaign.is_over and (planned_run := campaign.next_run()):
         result = next(results)

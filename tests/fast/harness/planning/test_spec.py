@@ -3,7 +3,6 @@
 import re
 import shlex
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 
@@ -16,7 +15,6 @@ from splitbrain.harness.planning.resolve import Survey, resolve
 from splitbrain.harness.planning.selection import select
 from splitbrain.harness.planning.spec import find_unused
 from splitbrain.harness.runs.preparation import prepare_test
-from splitbrain.harness.shrink.regression import render_test
 from splitbrain.plan.flags import format_flag
 
 
@@ -123,15 +121,6 @@ def test_resolving_neither_queries_the_environment_nor_registers_secrets(monkeyp
     selection = select({"on": "compose", "options": {"client": "redis://:Unregistered71x@{host}:{port}"}})
     assert resolve(selection, Survey(nodes=4)).plan.nodes == 4
     assert redaction.redact("Unregistered71x") == "Unregistered71x"
-
-
-def test_the_test_of_a_shrunk_run_is_quiet():
-    plan = prepare_test(
-        {"target": "leader", "rate": 50.0, "faults": [], "operations": [], "options": {"lease_ms": 300}}
-    ).plan
-    names = {}
-    exec(render_test(plan, SimpleNamespace(name="stale-read", sentence="")), names)
-    assert splitbrain.resolve(names["PLAN"]).plan.faults == ()
 
 
 def test_a_plan_object_warns_of_what_differs_from_the_defaults():

@@ -82,10 +82,9 @@ def test_a_run_of_a_system_that_is_not_installed_is_still_checked(
     assert capsys.readouterr().out.startswith("VIOLATION")
 
 
-@pytest.mark.parametrize("name", ["log.jsonl", "shrunk.json"])
+@pytest.mark.parametrize("name", ["log.jsonl", "tried.json"])
 def test_the_html_report_shows_nothing_from_behind_a_link(name: str, run: Run, tmp_path: Path) -> None:
-    sizes = dict.fromkeys(("operations", "faults", "clients", "nodes"), 987)
-    content = json.dumps({"versions": {"password": "precious"}, "before": sizes, "after": sizes})
+    content = json.dumps({"versions": {"password": "precious"}, "sentences": ["precious"]})
     (run.path / name).unlink(missing_ok=True)
     assert main(["show", str(run.path), "--format", "files"]) == 0
     original = run.report_path.read_bytes()

@@ -1,4 +1,4 @@
-"""Exact plans: a recorded run reproduces exactly, and removing one element leaves the others unchanged."""
+"""Exact plans: a recorded run reproduces exactly, and removing one fault leaves the others unchanged."""
 
 from collections import namedtuple
 
@@ -6,12 +6,8 @@ import msgspec
 import pytest
 
 from splitbrain import run_plan
-from splitbrain.harness.shrink.edits import with_faults
-from splitbrain.harness.shrink.failure import locate_anomaly
-from splitbrain.history.op import LEADER_SEEN
 from splitbrain.plan import Plan
 from splitbrain.plan.script import PlannedFault, Trigger
-from splitbrain.randomness.timed_draws import format_memory
 from tests.support.seeded_bugs import build_plan
 
 SHORT = ("partitions and kills", "power loss", "locks", "sessions", "leases, clocks")
@@ -51,14 +47,11 @@ def test_a_run_with_readers_and_named_faults_heals_at_the_same_time_from_its_exa
     assert list_events(run_plan(drawn.exact).history) == list_events(drawn.history)
 
 
-def test_a_default_run_is_reproduced_from_its_exact_plan_and_with_its_scenarios_pinned():
+def test_a_default_run_is_reproduced_from_its_exact_plan():
     drawn = run_plan({"options": {"replication": "async"}, "nodes": 3, "rate": 60.0, "time_limit_s": 6.0, "seed": 1})
     assert len({fault.scenario for fault in drawn.exact.faults}) > 2
     again = run_plan(msgspec.json.decode(drawn.exact.to_json(), type=Plan))
     assert list_events(again.history) == list_events(drawn.history)
-    pinned = run_plan(locate_anomaly(drawn.exact, drawn.history.events, drawn.anomalies()[0]).with_fixed_times())
-    main_phase = [event for event in list_events(drawn.history) if event.time < 5.9e9 and event.f != LEADER_SEEN]
-    assert list_events(pinned.history)[: len(main_phase)] == main_phase
 
 
 def test_removing_one_fault_leaves_the_others_unchanged():
@@ -131,9 +124,9 @@ def fault_at(kind, event, count):
 
 def test_a_run_with_a_single_fault_equals_the_fault_free_run_until_the_fault():
     plan = msgspec.structs.replace(short_plan("partitions and kills", 2), time_limit_s=0.1)
-    reference_logs = run_plan(with_faults(plan, (fault_at("kill", "sent", 10**9),))).logs
+    reference_logs = run_plan(msgspec.structs.replace(plan, faults=(fault_at("kill", "sent", 10**9),))).logs
     for fault in (fault_at(kind, event, 2) for kind in ("kill", "power") for event in ("sync", "send", "sent")):
-        checked = run_plan(with_faults(plan, (fault,)))
+        checked = run_plan(msgspec.structs.replace(plan, faults=(fault,)))
         (window,) = checked.result.faults
         assert window.proven, fault
         assert window.kind == fault.kind, fault
@@ -144,47 +137,9 @@ def test_a_run_with_a_single_fault_equals_the_fault_free_run_until_the_fault():
 def test_a_fault_that_outlasts_the_main_phase_is_recorded_and_healed():
     plan = msgspec.structs.replace(short_plan("partitions and kills", 2), time_limit_s=0.1)
     last = fault_at("kill", "sent", 20)
-    checked = run_plan(with_faults(plan, (last,)))
+    checked = run_plan(msgspec.structs.replace(plan, faults=(last,)))
     (window,) = checked.result.faults
     assert window.proven
     assert all("now running" in lines[-1] for lines in checked.logs.values())
     again = run_plan(checked.exact)
     assert list_events(again.history) == list_events(checked.history)
-
-
-def with_draws(plan, draws, memory=""):
-    return msgspec.structs.replace(plan, world={**plan.world, "draws": draws, "remembered": memory})
-
-
-@pytest.mark.extended
-@pytest.mark.parametrize("setting", SHORT)
-def test_recorded_draws_give_the_same_run_under_any_seed(setting):
-    exact = run_plan(short_plan(setting, 3)).exact
-    plain = run_plan(exact)
-    noted = run_plan(with_draws(exact, "noted"))
-    assert noted.digest == plain.digest
-    assert list_events(noted.history) == list_events(plain.history)
-    other = msgspec.structs.replace(exact, seed=exact.seed + 1)
-    again = run_plan(with_draws(other, "by-moment", format_memory(noted.memory)))
-    assert list_events(again.history) == list_events(plain.history)
-    assert again.digest == plain.digest
-    assert format_memory(again.memory) == format_memory(noted.memory)
-
-
-def unchanged_share(exact):
-    """The fraction of later operations with the same outcome and time after the middle one is removed."""
-    whole = run_plan(exact)
-    removed = exact.operations[len(exact.operations) // 2]
-    fewer = run_plan(msgspec.structs.replace(exact, operations=[op for op in exact.operations if op is not removed]))
-    completions = [
-        event for event in list_events(whole.history) if event.type != "invoke" and event.process != "nemesis"
-    ]
-    later = [event for event in completions if event.time > removed.at_s * 1e9]
-    unchanged = set(map(repr, later)) & set(map(repr, list_events(fewer.history)))
-    return len(unchanged) / len(later)
-
-
-def test_removing_one_operation_keeps_the_draws_of_the_others():
-    exact = run_plan(with_draws(short_plan("leader isolated", 3), "by-moment")).exact
-    assert unchanged_share(exact) > 0.9
-    assert unchanged_share(with_draws(exact, "in-turn")) < 0.2

@@ -1,105 +1,100 @@
-"""`splitbrain shrink` on a real run: the result is minimal, has a counterexample, and comes with a failing test."""
+"""`splitbrain shrink`, from the command to the regression test that it writes."""
 
 import gc
 import json
-import re
 import signal
+import tomllib
+from pathlib import Path
 
 import pytest
 
-from splitbrain import run_plan
 from splitbrain.archive.store import open_run
+from splitbrain.harness.campaigns.reproducing import list_plans
 from splitbrain.harness.cli import main
 from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.preparation import prepare_test
-from splitbrain.harness.shrink import edits
-from splitbrain.harness.shrink.candidates import CandidateRunner, choose_anomalies
-from tests.support.torture import gate_or_torture
 
-BUGGY = {
-    "without a fault": "--bug cas-outside-log --keys 1 --rate 1500 -c 8 --time-limit 0.3 --nemesis none",
-    "with a fault": "--bug read-without-confirmation --nemesis partition --target leader --interval 0.2"
-    " --fault-duration 0.35"
-    " --rate 120 -c 6 --time-limit 2 --heartbeat-ms 20 --election-timeout-ms 100 --wait-ms 300",
-}
-
-
-@pytest.fixture(scope="module", params=gate_or_torture(BUGGY, ["with a fault"]))
-def shrunk(request, tmp_path_factory):
-    store = tmp_path_factory.mktemp("store")
-    words = f"run --seed 2 --nodes 3 --quiet-period 0.3 {BUGGY[request.param]}".split()
-    assert main([*words, "--store", str(store), "--json"]) == 1
-    failing = (store / "latest").resolve()
-    with pytest.MonkeyPatch.context() as patch:  # no candidate is ended because the machine is slow
-        patch.setattr("splitbrain.harness.shrink.shrinker.SLOWNESS_MIN", 10.0)
-        assert main(["shrink", str(failing), "--time-limit", "300", "--store", str(store), "--json"]) == 1
-    return open_run(store / "latest")
+PLAN = """
+seed = 1
+nodes = 3
+concurrency = 6
+rate = 60
+time_limit_s = 6
+quiet_s = 0.3
+combine = true
+options = { bug = "read-without-confirmation", keys = 1, heartbeat_ms = 20, election_timeout_ms = 100, wait_ms = 300 }
+faults = [
+    { kind = "kill", at_s = 0.5, duration_s = 0.2, target = "follower-1" },
+    { kind = "partition", at_s = 2.5, duration_s = 1.5, target = "leader" },
+    { kind = "power", at_s = 2.6, duration_s = 0.1, target = "follower-1" },
+    { kind = "kill", at_s = 5, duration_s = 0.2, target = "follower-1" },
+]
+"""
 
 
-def broken_by(plan):
-    return {(anomaly.guarantee, anomaly.name) for anomaly in run_plan(plan).anomalies()}
+@pytest.fixture
+def plan_file(tmp_path, monkeypatch):
+    monkeypatch.setenv("SPLITBRAIN_STORE", str(tmp_path / "store"))
+    (tmp_path / "plan.toml").write_text(PLAN)
+    return tmp_path / "plan.toml"
 
 
-@pytest.mark.extended
-def test_the_shrunk_run_is_small_and_every_element_is_needed(shrunk):
-    report = json.loads((shrunk.path / "shrunk.json").read_bytes())
-    assert report["before"]["operations"] > 100
-    assert report["after"]["operations"] <= 6
-    assert report["is_minimal"]
-    assert report["after"]["faults"] == min(1, report["before"]["faults"])
-    plan = shrunk.plan()
-    wanted = (report["guarantee"], report["anomaly"])
-    assert wanted in broken_by(plan)
-    for element in (*edits.list_faults(plan), *edits.list_operations(plan)):
-        assert wanted not in broken_by(edits.without_element(plan, element))
+@pytest.fixture
+def finding(plan_file, capsys):
+    assert main(["run", str(plan_file)]) == 1
+    capsys.readouterr()
+    return open_run((plan_file.parent / "store" / "latest").resolve())
 
 
-@pytest.mark.extended
-def test_the_counterexample_lists_every_operation_and_a_conclusion(shrunk):
-    counterexample = (shrunk.path / "counterexample.txt").read_text()
-    assert len(re.findall(r" s  p\d+ ", counterexample)) == len(shrunk.plan().operations)
-    assert counterexample.splitlines()[-1].startswith("So: ")
-    assert "leads" in counterexample.splitlines()[0]
+def shrink(capsys, *words):
+    assert main(["shrink", "--json", "--jobs", "1", *map(str, words)]) == 1
+    return json.loads(capsys.readouterr().out)
 
 
-@pytest.mark.extended
-def test_the_test_that_it_writes_fails_until_the_bug_is_gone(shrunk):
-    (path,) = shrunk.path.glob("test_no_*.py")
-    module = {}
-    source = path.read_text()
-    exec(compile(source, str(path), "exec"), module)
-    (test,) = [value for name, value in module.items() if name.startswith("test_no_")]
-    with pytest.raises(AssertionError):
-        test()
-    module["PLAN"]["options"]["bug"] = ""
-    test()
+def test_a_finding_becomes_a_short_plan_that_fails_until_the_bug_is_fixed(finding, capsys):
+    printed = shrink(capsys, "--time-limit", "600")
+    outcome, controls = printed["counterexample"]["tried"]
+    assert outcome.startswith("It fails with 1 of its 4 faults, a partition that isolates the leader, repeated: always")
+    assert "0/4 without the partition" in controls
+    assert controls in finding.report_path.read_text()
+
+    plan_path = Path(printed["plan_file"])
+    assert plan_path.read_text().startswith("# A regression test for stale-read")
+    assert [fault["kind"] for fault in tomllib.loads(plan_path.read_text())["faults"]] == ["partition"]
+    shrunk = open_run(Path(printed["run"]))
+    assert shrunk.result().duration_ns < finding.result().duration_ns
+    assert main(["replay", str(shrunk.path)]) == 0
+    assert main(["run", str(plan_path)]) == 1
+    assert open_run(finding.path.parents[1] / "latest").plan().faults == shrunk.plan().faults
+    assert main(["run", str(plan_path), "--bug", ""]) == 0
 
 
 @pytest.mark.extended
-def test_the_time_limit_also_ends_the_runs_without_each_fault(tmp_path, capsys):
-    words = f"run --seed 2 --nodes 3 --quiet-period 0.3 {BUGGY['with a fault']}".split()
-    assert main([*words, "--store", str(tmp_path)]) == 1
-    assert main(["shrink", "--time-limit", "0.001", "--store", str(tmp_path)]) == 1
-    printed = capsys.readouterr().out
-    assert "The time limit expired" in printed
-    assert "it was not tested without it" in printed
+def test_a_plan_file_for_the_simulation_is_run_and_shrunk(plan_file, capsys):
+    assert Path(shrink(capsys, plan_file, "--time-limit", "600")["plan_file"]).name == "shrunk.toml"
 
 
-@pytest.mark.extended
-def test_candidates_fail_alike_with_one_job_and_with_two(shrunk):
-    """`test_shrinking.py` shows that equal results lead to the same search steps."""
-    plan = shrunk.plan()
-    plans = [plan, *(edits.without_element(plan, operation) for operation in edits.list_operations(plan)[:3]), plan]
-    answers = []
-    finished = run_plan(plan)
-    for jobs in (1, 2):
-        with CandidateRunner(finished.test, choose_anomalies(finished.result), slowness=1000.0, width=jobs) as trials:
-            answers.append(trials(plans))
-    assert answers[0] == answers[1]
-    first, *without_an_operation, last = answers[0]
-    assert first is not None
-    assert last is not None
-    assert without_an_operation == [None] * (len(plans) - 2)
+def test_a_finding_that_has_no_time_to_reproduce_is_still_a_finding(finding, capsys):
+    printed = shrink(capsys, "--time-limit", "0.001")
+    assert (printed["run"], printed["outcome"], printed["trials"]) == (str(finding.path), "violation", 0)
+    assert printed["counterexample"]["tried"] == ["It was not rerun. It is still a violation."]
+
+
+def test_replay_alternates_between_the_plan_and_its_repeated_faults(finding):
+    original, repeating, *others = list_plans(finding, prepare_test(finding.plan()))
+    assert original == others[0] == finding.plan()
+    assert repeating.nemesis == ("partition", "power")
+    assert len(repeating.faults) > 4
+
+
+def test_a_trial_omits_the_monitors_of_other_guarantees(tmp_path):
+    def list_probes(name, only_for):
+        test = prepare_test({"nodes": 3, "time_limit_s": 1.0, "nemesis": []})
+        return {result.probe for result in execute(test, tmp_path / name, only_for=only_for).servers.probes}
+
+    everything = list_probes("all", None)
+    assert everything - list_probes("reads", {"linearizability"}) == {"agrees", "reads", "writes"}
+    assert everything - list_probes("recovery", {"liveness"}) == {"agrees"}
 
 
 def test_a_run_over_its_time_limit_reports_that_and_cleans_up(capfd, tmp_path):

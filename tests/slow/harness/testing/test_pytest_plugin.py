@@ -36,11 +36,9 @@ def test_the_example_finds_the_bug_shrinks_it_and_finds_nothing_in_the_correct_s
     assert not re.search("FAILED .*(test_a_read_from_the_leader|test_leader_follower)", output)
     assert "ERROR" not in output
     assert "passed" in output
-    operations, faults = map(int, re.search(r"→ (\d+) operations, (\d+) faults", output).groups())
-    assert faults <= 3
-    assert operations <= 10
-    assert "So: " in output
-    assert "stale" not in output.split("So: ")[0].splitlines()[-1]
+    assert int(re.search(r"shrunk   It fails with (\d+) of its", output)[1]) <= 3
+    assert re.search(r"^ +\d\.\d{3} s  p\d+ reads ", output, re.MULTILINE)
+    assert "repeat_faults = true" in output
     replay = re.search(r"replay   pytest (\S+) (--splitbrain-seed \d+)", output)
     again = run_pytest(ROOT, replay[1], *replay[2].split(), "--splitbrain-no-shrink")
     assert "1 failed" in again

@@ -5,9 +5,8 @@ from concurrent.futures import Executor, Future
 import pytest
 
 from splitbrain.base import clock
-from splitbrain.harness.campaigns import runner
+from splitbrain.harness.campaigns import executors, runner
 from splitbrain.harness.campaigns.headroom import JobRange
-from splitbrain.harness.campaigns.hunt import campaign
 from splitbrain.harness.campaigns.hunt.campaign import Hunt, HuntOptions
 from splitbrain.harness.campaigns.hunt.hunt_run import HuntRunFacts
 from splitbrain.harness.campaigns.hunt.time_use import Stopwatch
@@ -90,8 +89,8 @@ def test_the_summary_has_faults_per_minute_and_the_largest_part_first(now_s, tmp
     ],
 )
 def test_real_runs_are_concurrent_only_if_they_share_nothing(fields, executor, expected, monkeypatch):
-    monkeypatch.setattr(campaign, "count_cores", lambda: 2)
-    assert Hunt(fields, HuntOptions()).choose_jobs(executor) == expected
+    monkeypatch.setattr(executors, "count_cores", lambda: 2)
+    assert executors.choose_jobs(Hunt(fields, HuntOptions()).swarm.test, executor) == expected
 
 
 def test_the_first_run_has_time_for_a_system_that_declares_slow_elections():

@@ -46,7 +46,7 @@ def test_a_finding_is_shrunk_to_a_plan_that_run_accepts(tmp_path, capsys):
     code, report = hunt(words, tmp_path, capsys)
     finding = report["findings"][0]
     assert code == 1
-    assert finding["plan"] == f"{finding['reduced']}/plan.json"
+    assert finding["plan"] == f"{finding['reduced']}/shrunk.toml"
     assert "Open the shrunk run" in Path(report["page"]).read_text()
     assert main(["run", finding["plan"], "--store", str(tmp_path)]) == 1
 
