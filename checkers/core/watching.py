@@ -145,7 +145,6 @@ def follow_file(path: Path, header: Header, checkers: Sequence[Checker]) -> str:
 
 
 def _describe_earliest(anomalies: Sequence[Anomaly]) -> str:
+    """Name only the guarantee. The final analysis sees more of the history, and chooses its own example."""
     earliest = min(anomalies, key=lambda anomaly: anomaly.decisive_op or 0)
-    if earliest.decisive_op is None:
-        return f"{earliest.guarantee} was violated: {earliest.sentence}"
-    return f"{earliest.guarantee} was violated by the operation at event {earliest.decisive_op}: {earliest.sentence}"
+    return f"{earliest.guarantee} was violated."

@@ -15,7 +15,7 @@ APPLIED_TWICE: Final = "Either the system applied it twice, or a client's automa
 
 def add_retry_note(anomaly: Anomaly) -> Anomaly:
     """Note on a duplicate anomaly that a client's retry may be the cause."""
-    return msgspec.structs.replace(anomaly, sentence=f"{anomaly.sentence} {APPLIED_TWICE}", other_cause=APPLIED_TWICE)
+    return msgspec.structs.replace(anomaly, sentence=f"{anomaly.sentence} {APPLIED_TWICE}")
 
 
 def format_value(value: Any) -> str:

@@ -86,6 +86,7 @@ WITNESS_TIME_FRACTION: Final = 0.3
 """The fraction of the remaining time that is spent on shrinking a witness."""
 WEAKER_MAX: Final = 20_000
 """After a violation in a longer history, the weak levels are checked on this many transactions, taken from cycles."""
+LEVELS_NAMED_MAX: Final = 3
 WEAKER_BLIND_MAX: Final = 100_000
 """That needs a known version order. With blind writes, a longer history than this gets no check of the weak levels."""
 WEAKER_WITH_REPEATS_MAX: Final = 300
@@ -566,7 +567,9 @@ def _summarize_violated(levels: list[Level]) -> str:
     weakest_names = [level.name for level in select_weakest(levels)]
     other_names = [level.name for level in levels if level.name not in weakest_names]
     summary = f"Weakest level violated: {', '.join(weakest_names)}."
-    if other_names:
+    if len(other_names) > LEVELS_NAMED_MAX:
+        summary += f" Also violated: {len(other_names)} stronger levels."
+    elif other_names:
         summary += f" Also violated: {', '.join(other_names)}."
     return summary
 

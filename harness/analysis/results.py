@@ -189,7 +189,6 @@ def _list_fault_evidence(
             program=fault.program,
             crash_point=fault.crash_point,
             file_damage=fault.file_damage,
-            posix_only=fault.posix_only,
             killed_to_heal=fault.killed_to_heal,
             offset_ms=max((offsets_ms.get((fault.id, node), 0.0) for node in fault.nodes), default=0.0),
             facts=fault.facts,

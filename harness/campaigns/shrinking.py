@@ -210,7 +210,7 @@ def _store_result(finding: Run, campaign: _TrialCampaign, test: Test, store: Pat
 
 def _annotate(run: Run, finding: Run, sentences: tuple[str, ...]) -> ShrunkFinding:
     """Store what was tried with a run, and write its reports again."""
-    tried = msgspec.structs.replace(read_experiments(finding), sentences=sentences, faults=None)
+    tried = msgspec.structs.replace(read_experiments(finding), sentences=sentences)
     if run != finding:
         tried = msgspec.structs.replace(tried, instruments="")
     run.write(EXPERIMENTS_FILE, msgspec.json.encode(tried))

@@ -29,8 +29,8 @@ from splitbrain.harness.runs.preparation import enter_namespace, prepare_test, r
 from splitbrain.interfaces import arguments
 from splitbrain.interfaces.arguments import Parser
 from splitbrain.plan.flags import format_flag
-from splitbrain.reports.terminal.hunt import format_summary, wrap
-from splitbrain.reports.terminal.report import print_verdict
+from splitbrain.reports.terminal.hunt import format_summary, print_finding, wrap
+from splitbrain.verdicts.hunt import HuntReport
 from splitbrain.verdicts.verdict import EXIT_CODES, FAILED
 
 SHRUNK_MAX: Final = 3
@@ -112,8 +112,18 @@ def main(argv: Sequence[str]) -> int:
         data["exit_code"] = result.final_exit_code(exit_code)
         arguments.print_json(data)
     elif has_runs and (hunt.report.runs or result.error is None):
-        sys.stdout.write(format_summary(hunt.report, command=_format_command(argv, hunt)))
+        _print_summary(hunt.report, _format_command(argv, hunt))
     return result.finish(exit_code)
+
+
+def _print_summary(report: HuntReport, command: str) -> None:
+    """Print the first finding, shrunk if it was, with the summary of the hunt. Without one, print only the summary."""
+    if report.findings:
+        run = Run(Path(report.findings[0].reduced or report.findings[0].run))
+        if (counterexample := read_counterexample(run)) is not None:
+            print_finding(report, run, counterexample)
+            return
+    sys.stdout.write(format_summary(report, command=command))
 
 
 def _format_command(argv: Sequence[str], hunt: Hunt) -> str:
@@ -143,19 +153,18 @@ def _parse_plan(
 
 
 def _print_run(ended: FinishedHuntRun, *, as_json: bool, keeps_going: bool) -> None:
-    """Print a line for each real, failed or violating run, and the counterexample of each new finding."""
+    """Print a line for each real, failed or violating run, and one for each new finding."""
     out: TextIO = sys.stderr if as_json else sys.stdout
     planned_run = ended.planned_run
     has_failed = ended.outcome in FAILED
     if ended.findings or has_failed or not planned_run.is_simulated:
         lead = f"{ended.seconds:6.0f} s  run {planned_run.number:<3} {ended.outcome:<9} "
-        _write_line(out, lead, ended.sample.describe(briefly=True))
+        _write_line(out, lead, ended.sample.describe())
     if has_failed:
         _write_line(out, " " * 10, ended.result.reason)
     if ended.findings:
         shutdown.exit_code = 1
-        if not as_json:
-            _print_counterexample(Run(Path(ended.findings[0].run)))
+        _write_line(out, " " * 10, ended.findings[0].counterexample_headline)
         if keeps_going:  # the summary, which names it, may be hours away
             out.write(f"Saved in {escape_line(ended.findings[0].run)}\n")
     out.flush()
@@ -165,13 +174,6 @@ def _write_line(out: TextIO, lead: str, text: str) -> None:
     """Wrap the text in a terminal. A log gets one line, which can be searched."""
     lines = wrap(lead, text) if out.isatty() else [lead + escape_line(text)]
     out.write("".join(f"{line}\n" for line in lines))
-
-
-def _print_counterexample(run: Run) -> None:
-    if (counterexample := read_counterexample(run)) is not None:
-        sys.stdout.write("\n")
-        print_verdict(run.result(), counterexample, run, is_final=False)
-        sys.stdout.write("\n")
 
 
 def _shrink_findings(hunt: Hunt, result: CampaignResult, args: argparse.Namespace) -> None:
@@ -210,8 +212,6 @@ def _shrink_findings(hunt: Hunt, result: CampaignResult, args: argparse.Namespac
                     counterexample_headline=reduced.counterexample.headline,
                     tried=reduced.counterexample.tried,
                 )
-        if is_other_run and not args.json:
-            _print_counterexample(reduced.run)
         if reduced.is_interrupted:
             result.is_interrupted = True
             break

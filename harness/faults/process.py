@@ -22,7 +22,7 @@ from splitbrain.harness.faults.fault import (
     on_each_node,
     repeat_until_healed,
 )
-from splitbrain.history.faults import FILE_DAMAGE, POSIX_ONLY
+from splitbrain.history.faults import FILE_DAMAGE
 from splitbrain.interfaces.protocols import (
     Disks,
     PowerLoss,
@@ -132,8 +132,7 @@ class PowerFailure(Silenced):
         limitations = sorted({loss.limitation for loss in results if loss.limitation})
         text = "; ".join([evidence.text, f"bytes lost: {bytes_lost}", *damage, *limitations])
         by_node = {node: list(loss.damage) for node, loss in zip(nodes, results, strict=True) if loss.damage}
-        posix_only = [node for node, loss in zip(nodes, results, strict=True) if loss.is_posix_only]
-        figures = {FILE_DAMAGE: by_node, POSIX_ONLY: posix_only} if by_node else {}
+        figures = {FILE_DAMAGE: by_node} if by_node else {}
         return Evidence(text, proven=evidence.proven, figures=figures)
 
 

@@ -7,7 +7,6 @@ passes it to them.
 from __future__ import annotations
 
 from dataclasses import replace
-from functools import partial
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -68,9 +67,7 @@ def build_run_counterexample(run: Run, result: Result) -> Counterexample:
 
 
 def _with_checkers(sources: CounterexampleSources, result: Result) -> CounterexampleSources:
-    """Let the counterexample use the checkers to find the smallest explanation, and whether it needs a fault."""
-    from splitbrain.harness.analysis.deviations import find_deviations
-
+    """Let the counterexample use the checkers to find out whether its anomaly came before the first fault."""
     history = sources.history
     if history is None:
         return sources
@@ -80,8 +77,7 @@ def _with_checkers(sources: CounterexampleSources, result: Result) -> Counterexa
 
         return name_anomalies_before(history, index, result.verdicts)
 
-    deviations = partial(find_deviations, history, verdicts=result.verdicts)
-    return replace(sources, find_deviations=deviations, check_prefix=check_prefix)
+    return replace(sources, check_prefix=check_prefix)
 
 
 def list_finished(finished: FinishedRun, anomaly: Anomaly | None) -> str:

@@ -329,13 +329,8 @@ def _name_kind(kind: str) -> str:
 
 def _find_context_s(result: Result, history: History, wanted: Wanted) -> tuple[float, float]:
     """Return when all was last known to be well, and when the damage first showed; the whole run if that is unknown."""
-    counterexample = build_counterexample_within(None, result, history)
-    if counterexample.operations and wanted == Wanted.choose(result):
-        times_ns = [op.start_ns for op in counterexample.witness] + [op.stop_ns for op in counterexample.witness]
-    else:
-        examples = (each.anomaly.ops for each in list_anomalies(result) if each.anomaly.name == wanted.name)
-        times_ns = [history.events[index].time for index in next(examples, ())]
-    known_ns = [time_ns for time_ns in times_ns if time_ns is not None]
-    if not known_ns:
-        return 0.0, result.duration_ns / 1e9
-    return min(known_ns) / 1e9, max(known_ns) / 1e9
+    context_ns = None
+    if wanted == Wanted.choose(result):  # the counterexample is of this finding
+        context_ns = build_counterexample_within(None, result, history).context_ns
+    start_ns, end_ns = context_ns or (0, result.duration_ns)
+    return start_ns / 1e9, end_ns / 1e9

@@ -1,4 +1,4 @@
-"""Explains what happened in a run and why, as data that all reports render.
+"""Describes what happened in a run, as data that all reports render.
 
 Start with `structure.py`, which defines that data, and `build.py`, which lists the steps that produce it.
 """

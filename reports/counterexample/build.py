@@ -5,11 +5,10 @@
 1. Derive each node's roles and faults over time (`nodes.py`).
 2. Make a group of each finding, the worst first (`groups.py`). Without any, the counterexample says what was tested.
 3. Put the symptoms first, which are easier to understand than the anomalies that prove them (`symptoms.py`).
-4. Choose the simplest example of the most serious group (`examples.py`).
-5. Name the smallest explanation of that example (`explanation.py`).
-6. Select the faults and elections that have to do with the example (`relations.py`), and number them (`steps.py`).
-7. Add the deciding facts that the steps do not show (`deciding_facts.py`).
-8. State whether the analysis classified it as a bug or as expected.
+4. Choose the earliest example of the most serious group (`examples.py`).
+5. Select the faults and leader changes of that time (`context.py`), and number them with the operations (`steps.py`).
+6. Add the deciding facts that the steps do not show (`deciding_facts.py`).
+7. State whether the analysis classified it as a bug or as expected.
 """
 
 from __future__ import annotations

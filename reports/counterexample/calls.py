@@ -91,6 +91,11 @@ class ClientCall(msgspec.Struct, frozen=True):
         return sanitize(process_name(self.process), limit=12)
 
     @property
+    def response_ns(self) -> int:
+        """When it completed; without a response, when it was sent."""
+        return self.stop_ns or self.start_ns or 0
+
+    @property
     def is_read(self) -> bool:
         """Whether it is read-only. A transaction is if all its micro-operations are."""
         if self.f == "txn" and isinstance(self.argument, list):

@@ -1,7 +1,7 @@
-"""Chooses the example for a run's counterexample: the simplest one that shows the worst finding.
+"""Chooses the example for a run's counterexample: the earliest instance of the worst finding.
 
-The checkers' anomalies are candidates, and `_Complexity` ranks them. A checker reports just one anomaly per key, so
-registers are also searched for a simpler example of the same type:
+The checkers' anomalies are candidates. A checker reports just one anomaly per key, so registers are also searched for
+an earlier or shorter example of the same type:
 
     write 5 → ok, then read → 3                3 was written once, and that was over before the write of 5 began
 
@@ -16,7 +16,7 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 import numpy as np
 
@@ -24,7 +24,7 @@ from splitbrain.base.deadline import check_deadline
 from splitbrain.history import History, Operations
 from splitbrain.history.faults import fault_windows
 from splitbrain.history.op import AUDITING, LEADER_SEEN, OBSERVATIONS, Op
-from splitbrain.history.operations import NEVER, Interner
+from splitbrain.history.operations import Interner
 from splitbrain.reports.counterexample.calls import ClientCall, format_call_value, read_call
 from splitbrain.reports.rows import find_rows, list_dependencies
 from splitbrain.reports.text import SENTENCE_LIMIT, format_name, format_pause, sanitize
@@ -56,9 +56,7 @@ class AnomalyExample:
         endings: As `ending`, for other operations, by the index of their invocation.
         last_seen, first_missing: If a loss is narrowed down, the operations just before and just after it.
         fault: For a slow recovery, the id of the fault that it followed.
-        sources: Further changes whose values its reads returned. They are steps, but no fault or election is related
-            to them.
-        repeated: The write that was applied again, if that is what the example shows.
+        sources: Further changes whose values its reads returned. They are steps, but not part of the witness.
         is_loss: Whether `missed` is known to be permanently lost.
     """
 
@@ -76,7 +74,6 @@ class AnomalyExample:
     first_missing: ClientCall | None = None
     fault: str = ""
     sources: tuple[ClientCall, ...] = ()
-    repeated: ClientCall | None = None
     is_loss: bool = False
 
     @property
@@ -90,72 +87,21 @@ class AnomalyExample:
         return max([*events, *(self.anomaly.ops if self.anomaly else ())]) < index
 
 
-class _Complexity(NamedTuple):
-    """How hard an example is to follow. As a sort key it puts the simplest first, and earlier fields count more."""
-
-    may_need_fault: bool
-    has_unsuccessful_call: bool
-    has_unusual_function: bool
-    faults_between: int
-    has_several_clients: bool
-    call_count: int
-    ends_in_final_reads: bool
-    duration_ns: int
-    first_index: int
-
-
-class _Landmarks(NamedTuple):
-    """The event indexes at which the faults begin, in order, and at which the final reads do.
-
-    An example that ends before `first_fault` is preferred.
-    """
-
-    first_fault: int
-    faults: Sequence[int]
-    final_reads: int
-
-
 def choose_example(
     history: History, kind: AnomalyKind, anomalies: Sequence[Anomaly], further: Iterable[AnomalyExample] = ()
 ) -> AnomalyExample | None:
-    """Return the simplest example among the `anomalies` of this `kind` and the `further` examples."""
+    """Return the earliest example among the `anomalies` of this `kind` and the `further` examples."""
     examples = list(further)
     for anomaly in anomalies:
         if anomaly.name == kind.name and (example := example_from_anomaly(history.operations, anomaly, kind)):
             examples.append(example)
-    return _find_simplest(examples, _find_landmarks(history, kind))
+    return min(examples, key=_order_by_damage, default=None)
 
 
-def _find_simplest(examples: Iterable[AnomalyExample], landmarks: _Landmarks) -> AnomalyExample | None:
-    return min(examples, key=lambda example: _measure_complexity(example, landmarks), default=None)
-
-
-def _measure_complexity(example: AnomalyExample, landmarks: _Landmarks) -> _Complexity:
-    calls = example.calls
-    first_index = min(call.index for call in calls)
-    faults = landmarks.faults
-    first_ns = min((call.start_ns for call in calls if call.start_ns is not None), default=0)
-    return _Complexity(
-        may_need_fault=not example.ends_before(landmarks.first_fault),
-        has_unsuccessful_call=any(call.status != "ok" for call in calls),
-        has_unusual_function=any(call.f not in _PLAIN_FUNCTIONS for call in calls),
-        faults_between=bisect_left(faults, example.decisive.index) - bisect_left(faults, first_index),
-        has_several_clients=len({call.process for call in calls}) > 1,
-        call_count=len(calls) + example.omitted,
-        ends_in_final_reads=example.decisive.index >= landmarks.final_reads,
-        duration_ns=(example.decisive.start_ns or 0) - first_ns,
-        first_index=first_index,
-    )
-
-
-def _find_landmarks(history: History, kind: AnomalyKind) -> _Landmarks:
-    faults = sorted(window.start_index for window in fault_windows(history.fault_events))
-    first = find_first_fault(history, kind)
-    return _Landmarks(
-        first_fault=0 if first is None else first.index,
-        faults=faults,
-        final_reads=_find_final_reads(history.operations),
-    )
+def _order_by_damage(example: AnomalyExample) -> tuple[int, int, int]:
+    """Sort by the event that completes an example. Of those that end together, the shortest and oldest comes first."""
+    last_event = max(call.index if call.is_indeterminate else call.response for call in example.calls)
+    return last_event, len(example.calls) + example.omitted, example.calls[0].index
 
 
 def find_first_fault(history: History, kind: AnomalyKind) -> Op | None:
@@ -168,16 +114,6 @@ def find_first_fault(history: History, kind: AnomalyKind) -> Op | None:
     if is_loss or history.header.order == "session" or not fault_windows(history.fault_events):
         return None
     return next(op for op in history.fault_events if op.f not in _ONLY_OBSERVED)
-
-
-def _find_final_reads(operations: Operations) -> int:
-    """Return the event index at which the final reads begin: after the last invocation that is not a read."""
-    if "read" not in operations.fs:
-        return int(NEVER)
-    other_invocations = operations.invoke[operations.f != operations.fs.index("read")]
-    if not len(other_invocations):
-        return int(NEVER)
-    return int(other_invocations.max()) + 1
 
 
 # ── helpers of all searches ──────────────────────────────────────────────────────────────────────────────────────────
@@ -220,16 +156,13 @@ def describe_delay(first: ClientCall, then: ClientCall) -> str:
 # ── reads of registers that missed a write ───────────────────────────────────────────────────────────────────────────
 
 
-def find_missed_writes(
-    history: History, kind: AnomalyKind, keys: Iterable[Any], missing_since: MissingSince
-) -> Iterator[AnomalyExample]:
-    """For each of these registers, yield the simplest read that missed an acknowledged write, if there is one."""
+def find_missed_writes(history: History, keys: Iterable[Any], missing_since: MissingSince) -> Iterator[AnomalyExample]:
+    """For each of these registers, yield the first read that missed an acknowledged write, if there is one."""
     initial = Interner.token(history.header.initial)
-    landmarks = _find_landmarks(history, kind)
     for calls in read_calls_by_key(history.operations, keys):
-        simplest = _find_simplest(_search_register(calls, initial, missing_since), landmarks)
-        if simplest is not None:
-            yield simplest
+        earliest = min(_search_register(calls, initial, missing_since), key=_order_by_damage, default=None)
+        if earliest is not None:
+            yield earliest
 
 
 def _search_register(

@@ -57,7 +57,7 @@ def describe_refusal(example: AnomalyExample, history: History, options: Fields)
 
 
 def list_disturbed(example: AnomalyExample | None, history: History) -> tuple[str, ...]:
-    """Describe the disturbed exchanges that most likely belong to an example. Without one, take the last."""
+    """Describe the disturbed exchanges that are nearest to an example. Without one, take the last."""
     disturbed = sorted(_read_disturbed(history), reverse=True)
     total = len(disturbed)
     if example is not None and not example.fault:  # a slow recovery has no particular operation as its cause
@@ -69,9 +69,9 @@ def list_disturbed(example: AnomalyExample | None, history: History) -> tuple[st
 
 
 def _find_related(disturbed: Sequence[_Disturbed], example: AnomalyExample, end_ns: int) -> list[_Disturbed]:
-    """Return those from the example's write until its end, the most likely cause first."""
+    """Return those from the example's write until its end. Those of its key come first, then the nearest."""
     writes = [call for call in example.calls if not call.is_read]
-    origin = example.missed or example.repeated or (writes[0] if writes else example.decisive)
+    origin = example.missed or (writes[0] if writes else example.decisive)
     begin_ns = 0 if origin is example.decisive else origin.start_ns or 0
     earlier = [each for each in disturbed if each.time_ns <= end_ns + SKEW_NS]
     candidates = [each for each in earlier if each.time_ns >= begin_ns] or earlier  # a connection may stay broken

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from splitbrain.base.words import join_words
 from splitbrain.history.op import Op
+from splitbrain.reports.summary import format_fault_counts
 from splitbrain.reports.text import LABEL_LIMIT, WORD_LIMIT, sanitize
 from splitbrain.verdicts.fault_facts import USUAL_VERBS, Verbs
 from splitbrain.verdicts.result import FaultEvidence
@@ -77,6 +78,19 @@ def describe_fault_start(fault: FaultEvidence, *, has_shards: bool = False) -> s
     return f"The {kind} fault begins on {_join_nodes(fault.nodes)}{meaning}."
 
 
+def count_by_type(faults: Iterable[FaultEvidence]) -> list[str]:
+    """Return a phrase for each fault type, such as "3 kills on n1 and n2"."""
+    by_kind: dict[str, list[FaultEvidence]] = {}
+    for fault in faults:
+        by_kind.setdefault(fault.kind, []).append(fault)
+    phrases = []
+    for same_kind in by_kind.values():
+        nodes = sorted({node for fault in same_kind for node in fault.nodes})
+        count = format_fault_counts(same_kind)
+        phrases.append(f"{count} on {_join_nodes(nodes)}" if nodes else count)
+    return phrases
+
+
 def describe_fault_end(fault: FaultEvidence) -> str:
     """Describe the end of a fault, such as "n2 starts again"."""
     if _is_plain_partition(fault):
@@ -96,11 +110,17 @@ def describe_fault_end(fault: FaultEvidence) -> str:
 
 
 def _describe_damage(fault: FaultEvidence) -> str:
-    """Return a space and a sentence about the first directory or file that a power loss undid or tore; "" if none."""
-    if not fault.file_damage:
+    """Return a space and a sentence about what a power loss undid or tore; "" if nothing.
+
+    The damage on several nodes is too long for a step, and naming a part of it would suggest that this part matters.
+    """
+    nodes = sorted({node for node, _ in fault.file_damage})
+    if not nodes:
         return ""
-    node, phrase = fault.file_damage[0]
-    return f" On {sanitize(node, LABEL_LIMIT)}, {sanitize(phrase, limit=200)}."
+    if len(nodes) > 1:
+        return f" Unsynced changes are lost on {_join_nodes(nodes)}."
+    phrases = "; ".join(phrase for _, phrase in fault.file_damage)
+    return f" On {_join_nodes(nodes)}, {sanitize(phrases, limit=200)}."
 
 
 def _is_plain_partition(fault: FaultEvidence) -> bool:

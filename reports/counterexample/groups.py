@@ -5,7 +5,7 @@
         ...
 
 That is the node that served the anomaly's decisive operation, and its state is taken at the time of the response.
-A cause is named only if it applies to every anomaly of the group.
+A state or a node is named only if it applies to every anomaly of the group.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from splitbrain.verdicts.verdict import NO_OPERATION, AnomalyKind
 PARTS_MAX: Final = 20
 DENSITY_BINS: Final = 100
 CAUSES: Final = {"cut off": "was partitioned", "replaced": "had been replaced"}
-"""The conditions of a node that are named as a cause, with their wording."""
+"""The conditions of a node that a summary names, with their wording."""
 
 
 class _NodeState(NamedTuple):
@@ -121,6 +121,9 @@ def with_parts(
     if len(all_calls) == group.count:  # the cause describes those that are counted; see `with_counterexample`
         opening = verb if len(all_calls) == 1 else f"all {verb}"
         cause = _describe_common_cause(opening, list(by_node_state))
+        responders = {call.node for call in all_calls}
+        if not cause and len(all_calls) > 1 and len(nodes) > 1 and len(responders) == 1 and all_calls[0].node:
+            cause = f"{opening} by {all_calls[0].node}"
     return msgspec.structs.replace(
         group,
         parts=tuple(parts[:PARTS_MAX]),
@@ -130,13 +133,18 @@ def with_parts(
     )
 
 
-def with_counterexample(group: AnomalyGroup, call: ClientCall, nodes: Mapping[str, NodeRow]) -> AnomalyGroup:
+def with_counterexample(
+    group: AnomalyGroup, kind: AnomalyKind, call: ClientCall, operations: Operations, nodes: Mapping[str, NodeRow]
+) -> AnomalyGroup:
     """Drop the group's cause if the counterexample's decisive `call` does not share it.
 
     A checker may name only one anomaly per key, and the counterexample may show another. Without this, the report would
     claim a cause for all anomalies that its own example contradicts.
     """
-    if not group.cause or _find_node_state(call, nodes.get(call.node)).condition in CAUSES:
+    if not group.cause:
+        return group
+    with_call = msgspec.structs.replace(group, ops=(*group.ops, call.index), count=group.count + 1)
+    if with_parts(with_call, kind, operations, nodes, end_ns=0).cause.endswith(group.cause):  # it may add "all"
         return group
     return msgspec.structs.replace(group, cause="")
 

@@ -1,4 +1,4 @@
-"""Narrows down when an element of a set or a queue was lost.
+"""Narrows down when a write, or an element of a set or a queue, was lost.
 
 A checker proves a loss by the last read. Many unrelated faults lie between the write and that read.
 """
@@ -11,23 +11,25 @@ from dataclasses import replace
 from splitbrain.history import Operations
 from splitbrain.history.operations import Interner
 from splitbrain.reports.counterexample.calls import ClientCall
-from splitbrain.reports.counterexample.examples import AnomalyExample, read_calls_by_key, sort_calls
-from splitbrain.verdicts.verdict import AnomalyKind
-
-
-def mark_loss(example: AnomalyExample, kind: AnomalyKind) -> AnomalyExample:
-    """Note in an example of this kind whether its missed change is permanently lost."""
-    return replace(example, is_loss=kind.witness == "lost change")
+from splitbrain.reports.counterexample.examples import AnomalyExample, read_calls_by_key, sort_calls, written_value
 
 
 def narrow_loss(operations: Operations, example: AnomalyExample) -> AnomalyExample:
-    """Add the operations just before and after the loss to an example of a lost element; return any other as it is."""
+    """Add the operations just before and after the loss to an example of a lost change; return any other as it is."""
     missed = example.missed
-    if missed is None or missed.f not in ("add", "enqueue") or example.decisive.f not in ("read", "dequeue"):
+    if missed is None or example.decisive.f not in ("read", "dequeue"):
+        return example
+    is_lost_write = example.is_loss and missed.f in ("write", "cas")
+    if not is_lost_write and missed.f not in ("add", "enqueue"):
         return example
     calls = next(read_calls_by_key(operations, [missed.key]), [])
     calls = [call for call in calls if call.status == "ok"]
     between = [call for call in calls if missed.response < call.index < example.decisive.index]
+    if is_lost_write:
+        last_seen = _find_last_sighting(missed, example.decisive, between)
+        if last_seen is None:
+            return example
+        return replace(example, calls=sort_calls([*example.calls, last_seen]), last_seen=last_seen)
     if missed.f == "add":
         last_seen, first_missing = _bracket_in_set(missed, between)
         seen_ending = f": {example.value} is there."
@@ -44,6 +46,18 @@ def narrow_loss(operations: Operations, example: AnomalyExample) -> AnomalyExamp
             shown.append(call)
             endings[call.index] = ending
     return replace(example, calls=sort_calls(shown), endings=endings, last_seen=last_seen, first_missing=first_missing)
+
+
+def _find_last_sighting(write: ClientCall, miss: ClientCall, calls: Sequence[ClientCall]) -> ClientCall | None:
+    """Return the last read of a lost write's value before the read that missed it.
+
+    If another node missed it, a read from the node that acknowledged it does not show that it was ever replicated.
+    """
+    for call in reversed(calls):
+        has_value = call.f == "read" and call.result == written_value(write) and call.response < miss.index
+        if has_value and (call.node != write.node or call.node == miss.node):
+            return call
+    return None
 
 
 def _bracket_in_set(add: ClientCall, calls: Sequence[ClientCall]) -> tuple[ClientCall | None, ClientCall | None]:

@@ -1,8 +1,7 @@
-"""Determines which shard served an operation, in a sharded system.
+"""Corrects the times at which the leaders of a sharded system changed.
 
-A history does not say which shard holds a key. But it says which node responded, and which shard that node led. This
-shows nothing if followers pass requests on, or if the client does not say which node responded. Both are noticed before
-the first fault, when followers appear to serve requests.
+The harness notices a new leader only when it polls, but the history says when that node first responded. This shows
+nothing if followers pass requests on. That is noticed before the first fault, when followers appear to serve requests.
 """
 
 from __future__ import annotations
@@ -15,27 +14,10 @@ from typing import Final
 
 from splitbrain.history import History
 from splitbrain.history.faults import fault_windows
-from splitbrain.history.functions import may_write
 from splitbrain.history.op import NEMESIS, Op
-from splitbrain.reports.counterexample.examples import AnomalyExample
-from splitbrain.reports.counterexample.relations import response_ns
 from splitbrain.reports.counterexample.sources import LogEvent
 
 BEFORE_RESPONSE_NS: Final = 1_000_000
-
-
-def select_shards(events: Sequence[LogEvent], example: AnomalyExample, history: History) -> Sequence[LogEvent]:
-    """Keep only the events of shards that served the example. If those are unknown, drop all shard events."""
-    elections = _list_elections(events)
-    if not elections or example.fault:
-        return events
-    shards = set()
-    if not any(map(may_write, _find_follower_responses(elections, history))):
-        for call in example.calls:
-            own = [election for election in elections if election.node == call.node and call.status == "ok"]
-            earlier = [election for election in own if election.time_ns <= response_ns(call)]
-            shards |= {election.shard for election in earlier[-1:] or own[:1]}
-    return [event for event in events if not event.shard or event.shard in shards]
 
 
 def backdate_takeovers(events: Sequence[LogEvent], history: History) -> list[LogEvent]:

@@ -4,16 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
-from typing import Any
 
 from splitbrain.history import History
 from splitbrain.history.op import Version
 from splitbrain.history.servers import Overrun
 from splitbrain.reports.counterexample.structure import LogLine
-from splitbrain.verdicts.deviation import Deviation
 
-FindDeviations = Callable[[Any], Sequence[Deviation]]
-"""Takes a key. Returns the single deviations that explain all that went wrong on it, the likeliest first."""
 CheckPrefix = Callable[[int], Collection[str]]
 """Takes the index of an event. Returns the names of the anomalies that the events before it show by themselves."""
 
@@ -55,16 +51,12 @@ class CounterexampleSources:
         history: None if it cannot be read.
         events: The events in the nodes' logs, by time.
         tried: What experiments showed about the cause, as sentences.
-        needed_faults: The ids of the faults that were enough to reproduce the failure; None if it was not reproduced.
         slow_stops: The stops that ended with a kill.
-        find_deviations: Tries single deviations on a key of the history. That takes checkers, which reports lack.
         check_prefix: Checks the history before an event again, and returns the names of its anomalies.
     """
 
     history: History | None = None
     events: Sequence[LogEvent] = ()
     tried: Sequence[str] = ()
-    needed_faults: Sequence[str] | None = None
     slow_stops: Sequence[Overrun] = ()
-    find_deviations: FindDeviations = lambda _key: ()
     check_prefix: CheckPrefix = lambda _index: ()

@@ -1,7 +1,4 @@
-"""Builds the steps of a counterexample, at most seven: faults, elections, log truncations and client operations.
-
-The lines come from the operations of the example, and from the faults and log events that relate to them
-(`relations.py`):
+"""Builds the steps of a counterexample: the operations of its example, and its context (`context.py`).
 
     1  11.83 s  A partition isolates n2, the leader, from the other four.
     2  12.15 s  The others elect n4. n2 still acknowledges 287 writes.
@@ -10,53 +7,61 @@ The lines come from the operations of the example, and from the faults and log e
     5  15.20 s  n2 follows n4, and deletes 324 log entries, 1543 among them.
     6  15.22 s  p5 reads k8 from n4: not found.
 
-The operations always get their lines. If the others don't all fit, those with the lowest weight are dropped. If there
-is no room for the end of a fault, the line of its start says how long it lasts.
+The operations always get their own steps. If the context is long, only the faults and the leaders of the times at which
+the operations ran keep theirs. The other events are grouped by type, and none is dropped:
+
+    2  12.15 s  Until 19.40 s: 4 kills on n1 and n3.
+
+If there is no room for the end of a fault, the step of its start says how long it lasts.
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import cached_property
 from typing import Final
 
 import numpy as np
 
-from splitbrain.base.words import format_count
+from splitbrain.base.words import format_count, join_words
 from splitbrain.history import Operations
 from splitbrain.history.operations import OK
 from splitbrain.history.upgrades import NEW, OLD
 from splitbrain.reports.counterexample.calls import ClientCall, describe_call, format_call_value, read_call
+from splitbrain.reports.counterexample.context import Context, is_active_during
 from splitbrain.reports.counterexample.examples import AnomalyExample, written_value
-from splitbrain.reports.counterexample.faults import describe_fault_end, describe_fault_start
+from splitbrain.reports.counterexample.faults import count_by_type, describe_fault_end, describe_fault_start
 from splitbrain.reports.counterexample.nodes import fault_at, role_at
-from splitbrain.reports.counterexample.relations import (
-    EXPLAINS,
-    POSSIBLE,
-    TOUCHES,
-    Relations,
-    find_followed_leader,
-    response_ns,
-)
 from splitbrain.reports.counterexample.sources import LogEvent
 from splitbrain.reports.counterexample.structure import Form, LogLine, NodeRow, RoleSpan, Step
-from splitbrain.reports.text import format_pause
+from splitbrain.reports.text import format_pause, format_time
 from splitbrain.verdicts.result import FaultEvidence
 
-LINES_MAX: Final = 7
-DELETION_WEIGHT: Final = 90
-"""Higher than all weights of `relations.py`: a log line that deletes the missing value is the best evidence."""
+STEPS_MAX: Final = 9
+"""The pictures have room for one digit."""
+CONTEXT_STEPS_MAX: Final = 5
+SHORT_STEPS_MAX: Final = 6
+"""The end of a fault gets its own step only while the counterexample has no more than these."""
+_GROUP_PHRASES: Final = {  # the noun for one event of a form, and the word before its nodes
+    "election": ("leader change", "to"),
+    "deletion": ("log truncation", "on"),
+    "snapshot": ("snapshot transfer", "to"),
+    "restart": ("restart", "of"),
+    "upgrade": ("upgrade", "of"),
+}
 _WRITES: Final = frozenset({"write", "cas", "append", "add"})
 
 
 @dataclass(frozen=True, kw_only=True)
 class _DraftStep:
-    """A `Step` that has no number yet, and may still be dropped if its `weight` is low."""
+    """A `Step` that has no number yet. If it `stands_alone`, it is grouped only as a last resort."""
 
     time_ns: int | None
     form: Form
     text: str
-    weight: int = 0
+    stands_alone: bool = False
     nodes: tuple[str, ...] = ()
     stop_ns: int | None = None
     operation: int | None = None
@@ -89,50 +94,98 @@ class StepBuilder:
 
     Attributes:
         operations: All client operations of the history.
-        relations: The example, and the events that have to do with it.
+        context: None if the operations have no times.
+        events: All log events, by time.
+        nodes: The rows of the nodes, by name.
         names: The names of the example's transactions, by invocation index.
         injected_ns: When the injection of each fault was complete, by its id.
+        verifies_faults: False for the history of another tool.
     """
 
     operations: Operations
-    relations: Relations
+    example: AnomalyExample
+    context: Context | None
+    events: Sequence[LogEvent]
+    nodes: Mapping[str, NodeRow]
     names: Mapping[int, str]
     injected_ns: Mapping[str, int]
-
-    @property
-    def example(self) -> AnomalyExample:
-        return self.relations.example
+    verifies_faults: bool
 
     def build_steps(self) -> tuple[Step, ...]:
-        """Return at most LINES_MAX steps, by time."""
-        calls = self.example.shown_calls
-        room = LINES_MAX - len(calls)
-        context = sorted(self._draft_context(), key=lambda draft: -draft.weight)[:room]
-        context = self._add_fault_ends(context, room - len(context))
-        drafts = [self._draft_operation(call) for call in calls] + context
+        """Return at most STEPS_MAX steps, by time."""
+        drafts = [self._draft_operation(call) for call in self.example.shown_calls]
+        if self.context is not None:
+            room = min(CONTEXT_STEPS_MAX, STEPS_MAX - len(drafts))
+            context = self._fit(sorted(self._draft_context(self.context), key=_DraftStep.sort_key), room)
+            drafts += self._add_fault_ends(context, SHORT_STEPS_MAX - len(drafts) - len(context))
         drafts.sort(key=_DraftStep.sort_key)
         return tuple(draft.to_step(number) for number, draft in enumerate(drafts, 1))
 
-    def _draft_context(self) -> Iterator[_DraftStep]:
-        """Yield the elections, faults, deletions, upgrades and restarts that relate to the operations."""
-        if any(call.start_ns is None for call in self.example.calls):
-            return
-        relations = self.relations
-        for election, weight in relations.elections.items():
-            yield self._draft_election(election, weight)
-        for fault, weight in relations.weigh_faults().items():
-            yield self._draft_fault(fault, weight)
-        if relations.deletion is not None and self._origin_value:
-            yield self._draft_deletion(relations.deletion)
-        elif (rollback := relations.rollback) is not None:
-            yield _draft_log_event(rollback, "deletion", f"{rollback.node} rolls its log back.", EXPLAINS)
-        if (snapshot := relations.snapshot) is not None:
-            text = f"{snapshot.node} installs a snapshot from another node."
-            yield _draft_log_event(snapshot, "snapshot", text, TOUCHES)
-        for row in relations.upgrades:
-            yield _draft_upgrade(row)
-        if (restart := relations.restart) is not None:
-            yield _draft_log_event(restart, "restart", f"{restart.node} starts again.", POSSIBLE)
+    @cached_property
+    def _faults(self) -> dict[str, FaultEvidence]:
+        """The faults of the context, by id."""
+        return {} if self.context is None else {fault.fault: fault for fault in self.context.faults}
+
+    @cached_property
+    def _elections(self) -> list[LogEvent]:
+        return [event for event in self.events if event.kind == "elected"]
+
+    def _draft_context(self, context: Context) -> Iterator[_DraftStep]:
+        """Yield the faults, upgrades and elections, and what the nodes that served the operations have logged."""
+        for fault in context.faults:
+            yield self._draft_fault(fault)
+        for row in self.nodes.values():
+            if len(row.versions) > 1 and context.includes(row.versions[1].start_ns):
+                yield _draft_upgrade(row)
+        responders = {call.node for call in self.example.calls}
+        for event in self.events:
+            if not context.includes(event.time_ns):
+                continue
+            if event.kind == "elected":
+                yield self._draft_election(event)
+            elif event.node not in responders:
+                continue
+            elif event.kind == "dropped":
+                yield self._draft_deletion(event)
+            elif event.kind == "restored":
+                yield _draft_log_event(event, "snapshot", f"{event.node} installs a snapshot from another node.")
+            elif event.kind == "up" and not self._was_restarted_by_us(event):
+                yield _draft_log_event(event, "restart", f"{event.node} starts again.")
+
+    def _was_restarted_by_us(self, start: LogEvent) -> bool:
+        row = self.nodes.get(start.node)
+        faults = () if row is None else row.troubles
+        return any(fault.family == "crash" and fault.start_ns <= start.time_ns for fault in faults)
+
+    # ── grouping ─────────────────────────────────────────────────────────────────────────────────────────────────────
+
+    def _fit(self, drafts: list[_DraftStep], room: int) -> list[_DraftStep]:
+        """Group the events of the context, no more than necessary, until they take at most `room` steps."""
+        if len(drafts) <= room:
+            return drafts
+        alone = [draft for draft in drafts if draft.stands_alone]
+        others = [draft for draft in drafts if not draft.stands_alone]
+        by_type: dict[tuple[str, str], list[_DraftStep]] = {}
+        for draft in others:
+            kind = self._faults[draft.fault].kind if draft.fault else ""
+            by_type.setdefault((draft.form, kind), []).append(draft)
+        if len(alone) + len(by_type) <= room:
+            return alone + [self._group(same_type) for same_type in by_type.values()]
+        if len(alone) < room:
+            return [*alone, self._group(others)]
+        return [*alone[: room - 1], self._group([*alone[room - 1 :], *others])]
+
+    def _group(self, drafts: Sequence[_DraftStep]) -> _DraftStep:
+        """Return one step that counts these events by type, and names their nodes."""
+        if len(drafts) == 1:
+            return drafts[0]
+        phrases = count_by_type(self._faults[draft.fault] for draft in drafts if draft.fault)
+        for form, (noun, preposition) in _GROUP_PHRASES.items():
+            if nodes := [draft.nodes[0] for draft in drafts if draft.form == form]:
+                phrases.append(f"{format_count(len(nodes), noun)} {preposition} {join_words(sorted(set(nodes)))}")
+        times_ns = [draft.time_ns or 0 for draft in drafts]
+        text = f"Until {format_time(max(times_ns))}: {'; '.join(phrases)}."
+        return _DraftStep(time_ns=min(times_ns), stop_ns=max(times_ns), form="group", text=text)
 
     # ── operations ───────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -150,25 +203,28 @@ class StepBuilder:
         )
 
     def _place_operation_ns(self, call: ClientCall) -> int | None:
-        """Return when an operation was sent or, if it waited for its node or its leader, when it completed."""
+        """Return when an operation was sent or, if it waited for its node to resume or to lead, when it completed."""
         if call.start_ns is None or call.stop_ns is None or call.status != "ok":
             return call.start_ns
-        if self.example.repeated is not None and call.index < self.example.repeated.index:
-            return call.stop_ns  # it shows a change that was sent later
         awaited_ns = []
-        for fault in self.relations.faults:
+        for fault in self._faults.values():
             if fault.facts.interrupts and call.node in fault.nodes and fault.stop_ns is not None:
                 awaited_ns.append(fault.stop_ns)
-        election = self.relations.find_leader(call)
-        if election is not None and election in self.relations.elections:
-            awaited_ns.append(election.time_ns)
+        awaited_ns += [election.time_ns for election in self._elections if election.node == call.node]
         has_waited = any(call.start_ns < time_ns < call.stop_ns for time_ns in awaited_ns)
         return call.stop_ns if has_waited else call.start_ns
+
+    @cached_property
+    def _origin(self) -> ClientCall | None:
+        """The operation that made or showed the change which the decisive one contradicts."""
+        decisive = self.example.decisive
+        earlier = [call for call in self.example.calls if call.status == "ok" and call.response < decisive.response]
+        return self.example.missed or max(earlier, key=lambda call: call.response, default=None)
 
     @property
     def _origin_value(self) -> str:
         """The value that the origin wrote or read; "" if there is no single one."""
-        origin = self.relations.origin
+        origin = self._origin
         if origin is None or self.example.missed is not None:
             return self.example.value
         if origin.f == "read" and isinstance(origin.result, int | str):
@@ -179,12 +235,16 @@ class StepBuilder:
 
     # ── faults ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def _draft_fault(self, fault: FaultEvidence, weight: int) -> _DraftStep:
+    def _draft_fault(self, fault: FaultEvidence) -> _DraftStep:
+        has_shards = any(election.shard for election in self._elections)
+        text = describe_fault_start(fault, has_shards=has_shards)
+        if self.verifies_faults and not fault.proven:
+            text = _extend_first_sentence(text, " (unverified)")
         return _DraftStep(
             time_ns=self._place_fault_ns(fault),
             form="fault",
-            text=describe_fault_start(fault, has_shards=self.relations.has_shards),
-            weight=weight,
+            text=text,
+            stands_alone=is_active_during(fault, self.example),
             nodes=fault.nodes,
             stop_ns=fault.stop_ns,
             fault=fault.fault,
@@ -199,16 +259,16 @@ class StepBuilder:
         if not fault.facts.interrupts or fault.stop_ns is None:
             return start_ns
         for call in self.example.calls:
-            completed_meanwhile = fault.start_ns <= (call.start_ns or 0) and response_ns(call) < fault.stop_ns
+            completed_meanwhile = fault.start_ns <= (call.start_ns or 0) and call.response_ns < fault.stop_ns
             if call.node in fault.nodes and call.status == "ok" and completed_meanwhile:
-                start_ns = max(start_ns, response_ns(call))
+                start_ns = max(start_ns, call.response_ns)
         if fault.facts.loses_unsynced or fault.facts.crashes:
             # A power loss waits for unsynced data, and a container's kill can take seconds. Until the fault takes
             # effect, its targets still help other nodes to serve requests.
             injection_ns = self.injected_ns.get(fault.fault, 0)
             for call in self.example.calls:
                 if call.status == "ok" and fault.start_ns <= (call.start_ns or 0) <= injection_ns:
-                    start_ns = max(start_ns, min(injection_ns, response_ns(call)))
+                    start_ns = max(start_ns, min(injection_ns, call.response_ns))
         return start_ns
 
     def _add_fault_ends(self, context: Sequence[_DraftStep], room: int) -> list[_DraftStep]:
@@ -216,7 +276,6 @@ class StepBuilder:
 
         The first `room` ends get their own lines.
         """
-        faults = {fault.fault: fault for fault in self.relations.faults}
         last_operation_ns = max(self._place_operation_ns(call) or 0 for call in self.example.calls)
         drafts = []
         for draft in context:
@@ -224,45 +283,65 @@ class StepBuilder:
                 drafts.append(draft)
             elif room > 0:
                 room -= 1
-                text = describe_fault_end(faults[draft.fault])
+                text = describe_fault_end(self._faults[draft.fault])
                 end = replace(draft, time_ns=draft.stop_ns, stop_ns=None, form="healed", text=text)
                 drafts += [draft, end]
             else:
                 duration = format_pause(draft.stop_ns - (draft.time_ns or 0))
-                drafts.append(replace(draft, text=f"{draft.text.removesuffix('.')}, for {duration}."))
+                drafts.append(replace(draft, text=_extend_first_sentence(draft.text, f", for {duration}")))
         return drafts
 
     # ── elections and deletions ──────────────────────────────────────────────────────────────────────────────────────
 
-    def _draft_election(self, election: LogEvent, weight: int) -> _DraftStep:
+    def _draft_election(self, election: LogEvent) -> _DraftStep:
         old_leader = self._find_old_leader(election)
-        draft = _draft_log_event(election, "election", self._describe_election(election, old_leader), weight)
+        draft = _draft_log_event(election, "election", self._describe_election(election, old_leader))
+        draft = replace(draft, stands_alone=self._led_during_example(election))
         if old_leader is None:
             return draft
         aftermath = "" if election.is_inferred else self._describe_old_leader(old_leader, election)
         return replace(draft, text=draft.text + aftermath, nodes=(election.node, old_leader.node))
+
+    def _led_during_example(self, election: LogEvent) -> bool:
+        """Whether this was the latest election when one of the operations completed."""
+        later_ns = [other.time_ns for other in self._elections if other.time_ns > election.time_ns]
+        until_ns = min(later_ns, default=math.inf)
+        return any(election.time_ns <= call.response_ns < until_ns for call in self.example.calls)
 
     def _describe_election(self, election: LogEvent, old_leader: NodeRow | None) -> str:
         winner = election.node
         if election.is_inferred:
             return f"{winner} is probably the leader now."
         if election.shard:
-            predecessor = self.relations.find_predecessor(election)
+            predecessor = self._find_predecessor(election)
             return f"{winner} takes over {f'the shard of {predecessor}' if predecessor else 'a shard'}."
-        twin = self.relations.find_duplicate_election(election)
-        if twin is not None and twin.time_ns <= election.time_ns:
-            return f"{winner} is elected for the same generation as {twin.node}."
+        for twin in self._elections[: self._elections.index(election)]:
+            if election.generation and twin.generation == election.generation and twin.node != winner:
+                return f"{winner} is elected for the same generation as {twin.node}."
         is_old_leader_targeted = fault_at(old_leader, election.time_ns) is not None
         text = f"The others elect {winner}" if is_old_leader_targeted else f"{winner} is elected"
-        if election is self.relations.election_without_change and self._origin_value:
+        if self._lacks_origin(election) and self._origin_value:
             return f"{text}; its log lacks {self._origin_value}."
         return f"{text}."
+
+    def _lacks_origin(self, election: LogEvent) -> bool:
+        """Whether an election came after the origin, and the winner's log ended before the origin's change."""
+        origin = self._origin
+        if origin is None or origin.version is None or election.log_end is None:
+            return False
+        return origin.response_ns <= election.time_ns and election.log_end < origin.version
+
+    def _find_predecessor(self, election: LogEvent) -> str:
+        """Return the node that led the same shard before this election; "" if none is known."""
+        same_shard = [other for other in self._elections if other.shard == election.shard]
+        earlier = [other for other in same_shard if other.time_ns < election.time_ns]
+        return earlier[-1].node if earlier else ""
 
     def _find_old_leader(self, election: LogEvent) -> NodeRow | None:
         """Return the row of another node that was leading just before this election."""
         if election.shard:
-            return self.relations.nodes.get(self.relations.find_predecessor(election))
-        for row in self.relations.nodes.values():
+            return self.nodes.get(self._find_predecessor(election))
+        for row in self.nodes.values():
             role = role_at(row, election.time_ns - 1)
             if row.node != election.node and role is not None and role.state == "leader":
                 return row
@@ -286,16 +365,26 @@ class StepBuilder:
         return ""
 
     def _draft_deletion(self, deletion: LogEvent) -> _DraftStep:
-        leader = find_followed_leader(self.relations.events, deletion.node, deletion.time_ns)
-        subject = f"{deletion.node} follows {leader}, and" if leader else deletion.node
-        entries = format_count(deletion.count, "log entry", "log entries")
+        node = deletion.node
         value = self._origin_value
+        if self._origin is None or not value or find_deletion(self._origin, self.events) is not deletion:
+            return _draft_log_event(deletion, "deletion", f"{node} rolls its log back.")
+        following = [event for event in self.events if event.kind == "following" and event.node == node]
+        leaders = [event.leader for event in following if event.time_ns <= deletion.time_ns]
+        subject = f"{node} follows {leaders[-1]}, and" if leaders and leaders[-1] else node
+        entries = format_count(deletion.count, "log entry", "log entries")
         which = f"{value} among them" if deletion.count > 1 else f"that of {value}"
-        return _draft_log_event(deletion, "deletion", f"{subject} deletes {entries}, {which}.", DELETION_WEIGHT)
+        draft = _draft_log_event(deletion, "deletion", f"{subject} deletes {entries}, {which}.")
+        return replace(draft, stands_alone=True)
 
 
-def _draft_log_event(event: LogEvent, form: Form, text: str, weight: int) -> _DraftStep:
-    return _DraftStep(time_ns=event.time_ns, form=form, text=text, weight=weight, nodes=(event.node,), log=event.log)
+def _extend_first_sentence(text: str, words: str) -> str:
+    first, separator, rest = text.removesuffix(".").partition(". ")
+    return f"{first}{words}{separator}{rest}."
+
+
+def _draft_log_event(event: LogEvent, form: Form, text: str) -> _DraftStep:
+    return _DraftStep(time_ns=event.time_ns, form=form, text=text, nodes=(event.node,), log=event.log)
 
 
 def _draft_upgrade(row: NodeRow) -> _DraftStep:
@@ -304,7 +393,7 @@ def _draft_upgrade(row: NodeRow) -> _DraftStep:
         text = f"{row.node} is upgraded, and starts the new version on its old files."
     else:
         text = f"{row.node} is upgraded from version {old.version} to {new.version}."
-    return _DraftStep(time_ns=new.start_ns, form="upgrade", text=text, weight=TOUCHES, nodes=(row.node,))
+    return _DraftStep(time_ns=new.start_ns, form="upgrade", text=text, nodes=(row.node,))
 
 
 def _list_served_calls(operations: Operations, node: str, role: RoleSpan) -> list[ClientCall]:
@@ -321,6 +410,19 @@ def _choose_noun(changes: Sequence[ClientCall]) -> str:
     if functions == {"txn"}:
         return "transaction"
     return "write" if functions <= _WRITES else "request"
+
+
+def find_deletion(change: ClientCall, events: Iterable[LogEvent]) -> LogEvent | None:
+    """Return the log event by which the node that acknowledged a change deleted it; None if no log shows that."""
+    if change.version is None or change.stop_ns is None:
+        return None
+    _, log_index = change.version
+    for event in events:
+        if event.kind != "dropped" or event.node != change.node or event.time_ns < change.stop_ns:
+            continue
+        if event.after is not None and event.after < log_index <= event.after + event.count:
+            return event
+    return None
 
 
 def find_deleted_changes(operations: Operations, events: Iterable[LogEvent]) -> set[int]:

@@ -41,13 +41,11 @@ class ExperimentResults(msgspec.Struct, frozen=True, kw_only=True):
 
     Attributes:
         sentences: What the experiments showed.
-        faults: The ids of the faults that were enough to reproduce the failure; None if it was not reproduced.
         recovery: How a hunt tried to confirm that the cluster does not recover.
         instruments: Whether it reproduces without the tracer or the library that ran in its servers, in words.
     """
 
     sentences: tuple[str, ...] = ()
-    faults: tuple[str, ...] | None = None
     recovery: tuple[str, ...] = ()
     instruments: str = ""
 
@@ -114,7 +112,6 @@ def read_run_contents(
         history=history,
         events=events,
         tried=tuple(filter(None, (*experiments.recovery, *experiments.sentences, instruments))),
-        needed_faults=experiments.faults,
         slow_stops=() if servers is None else servers.find_overruns("stop"),
     )
     return RunContents(sources=sources, history_error=history_error, logs=logs, origin=origin, clocks=clocks)

@@ -21,7 +21,7 @@ from splitbrain.reports.text import format_json
 from splitbrain.verdicts.fault_facts import Family
 from splitbrain.verdicts.result import GuaranteeRow
 
-Form = Literal["fault", "healed", "election", "step-down", "deletion", "snapshot", "restart", "upgrade", "operation"]
+Form = Literal["fault", "healed", "election", "deletion", "snapshot", "restart", "upgrade", "group", "operation"]
 State = Literal["leader", "replaced", "follower"]
 
 
@@ -55,7 +55,7 @@ class Step(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         number: from 1; the picture marks the step with the same number.
         time_ns: when it happened, or began.
         stop_ns: when it ended, if it lasted.
-        form: what event type it is.
+        form: what event type it is; "group" for a step that counts several events.
         text: one or two sentences.
         nodes: the nodes involved, with the acting one first.
         operation: the operation that the line describes.
@@ -294,22 +294,22 @@ class AnomalyGroup(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True
 
 
 class Counterexample(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
-    """What happened in a run, and why.
+    """What happened in a run.
 
     Attributes:
         schema: version of this layout.
         headline: the finding in a few words; for a run without one, "No anomalies found" or the main coverage gap.
         summary: the next line: what one client experienced; "" when the counterexample has no example.
-        moments: the numbered lines, by time, at most seven.
+        moments: the numbered lines, by time, at most nine.
+        context_ns: from the last evidence that all was well until the damage showed; None without a finding or times.
         conclusion: one sentence that ends the counterexample; "" when the decisive step says what is wrong.
-        explanation: the deciding facts that no step shows, and the single deviation that explains the example's key.
+        explanation: the deciding facts and the faults that no step shows.
         operations: the example's operations, by time.
         links: for a cycle of transactions, why each comes before the next.
         nodes: a row for each node of the cluster.
         why: what the configuration does not guarantee, or that this is a bug; None when the system does not say.
         tried: what experiments showed about the cause, as sentences; empty if none were made.
         forced_kills: a sentence for each kill that was no fault of the plan, such as at the end of a slow stop.
-        damage_note: a fixed note if a fault that it names did damage that ext4 does not cause; else "".
         exchanges: the HTTP request and response of each step that has them, shortened and redacted.
         disturbed: the exchanges with dependencies that faults disturbed nearest to the example.
         warnings: what is no violation but needs attention, such as a service that crashed during a fault.
@@ -322,6 +322,7 @@ class Counterexample(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=Tr
     headline: str
     summary: str = ""
     moments: tuple[Step, ...] = ()
+    context_ns: tuple[int, int] | None = None
     conclusion: str = ""
     explanation: str = ""
     operations: tuple[CounterexampleOperation, ...] = ()
@@ -330,7 +331,6 @@ class Counterexample(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=Tr
     why: Why | None = None
     tried: tuple[str, ...] = ()
     forced_kills: tuple[str, ...] = ()
-    damage_note: str = ""
     exchanges: tuple[str, ...] = ()
     disturbed: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()

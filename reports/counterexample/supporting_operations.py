@@ -39,7 +39,7 @@ def add_supporting_operations(operations: Operations, example: AnomalyExample) -
     """Return the example with as many supporting operations as fit."""
     calls = {call.index: call for call in example.calls}
     if (append := _find_repeated_append(operations, example)) is not None:
-        return replace(example, calls=sort_calls({**calls, append.index: append}.values()), repeated=append)
+        return replace(example, calls=sort_calls({**calls, append.index: append}.values()))
     for find in (_find_reads_of_indeterminate, _find_reads_of_order, _find_older_writes, _find_origin_of_state):
         for call in find(operations, example):
             if len(calls) < CALLS_MAX:

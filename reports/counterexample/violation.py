@@ -1,17 +1,17 @@
-"""Explains the findings of a result, by steps 2 to 8 of `build.py`."""
+"""Explains the findings of a result, by steps 2 to 7 of `build.py`."""
 
 from __future__ import annotations
 
 import dataclasses
 from collections.abc import Container, Iterable, Mapping, Sequence
 from functools import partial
-from typing import Final
 
 from msgspec.structs import replace
 
-from splitbrain.base.words import format_number
+from splitbrain.base.words import format_count, format_number
 from splitbrain.history import History
 from splitbrain.reports.counterexample.calls import ClientCall, label_call
+from splitbrain.reports.counterexample.context import Context, find_context, find_context_without_operations
 from splitbrain.reports.counterexample.deciding_facts import (
     NEEDS_NO_FAULT,
     is_proven_before_faults,
@@ -20,17 +20,13 @@ from splitbrain.reports.counterexample.deciding_facts import (
 )
 from splitbrain.reports.counterexample.examples import AnomalyExample, choose_example, find_missed_writes
 from splitbrain.reports.counterexample.exchanges import describe_refusal, list_disturbed, list_http_exchanges
-from splitbrain.reports.counterexample.explanation import SmallestExplanation, explain_example
-from splitbrain.reports.counterexample.faults import find_injections_ns
+from splitbrain.reports.counterexample.faults import count_by_type, find_injections_ns
 from splitbrain.reports.counterexample.groups import group_anomalies, with_counterexample
 from splitbrain.reports.counterexample.links import build_links, describe_cycle, name_transactions
-from splitbrain.reports.counterexample.losses import mark_loss, narrow_loss
+from splitbrain.reports.counterexample.losses import narrow_loss
 from splitbrain.reports.counterexample.nodes import with_fault_starts
-from splitbrain.reports.counterexample.relations import Relations, find_deletion
-from splitbrain.reports.counterexample.services import advise
-from splitbrain.reports.counterexample.shards import select_shards
 from splitbrain.reports.counterexample.sources import CounterexampleSources, LogEvent
-from splitbrain.reports.counterexample.steps import StepBuilder, find_deleted_changes
+from splitbrain.reports.counterexample.steps import StepBuilder, find_deleted_changes, find_deletion
 from splitbrain.reports.counterexample.structure import (
     AnomalyGroup,
     Counterexample,
@@ -41,16 +37,19 @@ from splitbrain.reports.counterexample.structure import (
 )
 from splitbrain.reports.counterexample.supporting_operations import add_supporting_operations
 from splitbrain.reports.counterexample.symptoms import regroup
-from splitbrain.reports.text import LABEL_LIMIT, PARAGRAPH_LIMIT, SENTENCE_LIMIT, TEXT_LIMIT, TITLE_LIMIT, sanitize
+from splitbrain.reports.text import (
+    LABEL_LIMIT,
+    PARAGRAPH_LIMIT,
+    SENTENCE_LIMIT,
+    TEXT_LIMIT,
+    TITLE_LIMIT,
+    format_time,
+    sanitize,
+)
 from splitbrain.verdicts.anomalies import find_kind, list_anomalies, merge_symptoms
 from splitbrain.verdicts.hierarchy import find_covering
 from splitbrain.verdicts.result import REQUIRED_BY_PLAN, Finding, Result
 from splitbrain.verdicts.verdict import Anomaly, AnomalyKind
-
-POSIX_ONLY_NOTE: Final = (
-    "POSIX allows this damage, but ext4 does not cause all of it: ext4 persists directory changes at any sync, and"
-    " tears an append only between pages. The bug may still occur on ext4."
-)
 
 
 def explain_findings(result: Result, sources: CounterexampleSources, nodes: Mapping[str, NodeRow]) -> Counterexample:
@@ -70,39 +69,11 @@ def explain_findings(result: Result, sources: CounterexampleSources, nodes: Mapp
 
     example = _choose_example(result, sources, groups[0], symptom_examples)
     if example is None or history is None:
-        anomaly = _find_first_anomaly(result, groups[0])
-        summary = "" if anomaly is None else sanitize(anomaly.sentence, SENTENCE_LIMIT)
-        if anomaly is not None and history is not None and is_proven_before_faults(anomaly, worst_kind, history):
-            summary += f" {NEEDS_NO_FAULT}"
-        is_posix_only = anomaly is not None and any(
-            anomaly.key in fault.posix_only for fault in result.faults if fault.fault in anomaly.faults
-        )
-        counterexample = Counterexample(headline=groups[0].headline, summary=summary, nodes=tuple(nodes.values()))
+        counterexample = _describe_without_example(groups[0], result, history, nodes)
     else:
         if worst_kind.witness == "missed change":
-            groups[0] = with_counterexample(groups[0], example.decisive, nodes)
-        relations = _relate(example, result, sources, history, nodes)
-        smallest = SmallestExplanation(example)
-        if not result.titles:  # a title is the explanation
-            find = sources.find_deviations
-            smallest = explain_example(relations, worst_kind, groups[0].keys, history.operations, find)
-        if smallest.example is not example:
-            relations = _relate(smallest.example, result, sources, history, nodes)
-        counterexample = _describe_example(relations, smallest.text, groups[0], result, history)
-        facts = list(list_deciding_facts(relations.example, worst_kind, counterexample.moments, history))
-        if needs_no_fault(relations.example, worst_kind, history, sources.check_prefix):
-            facts.append(NEEDS_NO_FAULT)
-        facts.append(describe_refusal(relations.example, history, result.plan.get("options", {})))
-        sentences = [*facts, counterexample.explanation, advise(relations, groups[0].name)]
-        counterexample = replace(
-            counterexample,
-            headline=smallest.headline or counterexample.headline,
-            explanation=" ".join(filter(None, sentences)),
-            exchanges=list_http_exchanges(counterexample.operations, history),
-        )
-        example = relations.example
-        shown = {step.fault for step in counterexample.moments}
-        is_posix_only = any(fault.posix_only for fault in result.faults if fault.fault in shown)
+            groups[0] = with_counterexample(groups[0], worst_kind, example.decisive, history.operations, nodes)
+        counterexample = _describe_example(example, groups[0], result, sources, history, nodes)
     advice = [sanitize(each.advice, TEXT_LIMIT) for each in result.verdicts if each.answer == "invalid" and each.advice]
     return replace(
         counterexample,
@@ -110,7 +81,6 @@ def explain_findings(result: Result, sources: CounterexampleSources, nodes: Mapp
         explanation=" ".join([counterexample.explanation, *advice]).strip(),
         why=_explain_group(result, groups[0]),
         tried=tuple(sanitize(sentence) for sentence in sources.tried),
-        damage_note=POSIX_ONLY_NOTE if is_posix_only else "",
         disturbed=() if history is None else list_disturbed(example, history),
         groups=tuple(groups),
     )
@@ -188,7 +158,7 @@ def _choose_example(
     group: AnomalyGroup,
     symptom_examples: Mapping[str, Sequence[AnomalyExample]],
 ) -> AnomalyExample | None:
-    """Return the simplest example of a group; None if it has no operations, as when a server has exited."""
+    """Return the earliest example of a group; None if it has no operations, as when a server has exited."""
     history = sources.history
     if history is None:
         return None
@@ -204,9 +174,9 @@ def _choose_example(
         anomalies = early  # an exemption may cover any other example
     elif kind.is_lost_write and has_total_order:
         missing_since = partial(_find_loss_ns, lost_writes=set(group.ops), events=sources.events)
-        candidates += find_missed_writes(history, kind, keys, missing_since)
+        candidates += find_missed_writes(history, keys, missing_since)
     elif kind.witness == "missed change" and violates_linearizability and has_total_order:
-        candidates += find_missed_writes(history, kind, keys, missing_since=lambda _: 0)
+        candidates += find_missed_writes(history, keys, missing_since=lambda _: 0)
 
     # The cases of a symptom take the place of the anomalies with its name.
     example = choose_example(history, kind, () if group.name in symptom_examples else anomalies, candidates)
@@ -216,9 +186,8 @@ def _choose_example(
         fault = str(example.anomaly.certificate.get("fault", ""))
         return dataclasses.replace(example, fault=fault, summary=sanitize(example.anomaly.sentence, PARAGRAPH_LIMIT))
     example = add_supporting_operations(history.operations, example)
-    if has_total_order:
-        example = narrow_loss(history.operations, example)
-    return mark_loss(example, kind)
+    example = dataclasses.replace(example, is_loss=kind.witness == "lost change")
+    return narrow_loss(history.operations, example) if has_total_order else example
 
 
 def _find_loss_ns(write: ClientCall, lost_writes: Container[int], events: Sequence[LogEvent]) -> int | None:
@@ -232,35 +201,45 @@ def _find_loss_ns(write: ClientCall, lost_writes: Container[int], events: Sequen
 # ── showing the example ──────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _relate(
+def _describe_without_example(
+    group: AnomalyGroup, result: Result, history: History | None, nodes: Mapping[str, NodeRow]
+) -> Counterexample:
+    """Describe an anomaly without operations, such as a server's exit, in sentences."""
+    anomaly = _find_first_anomaly(result, group)
+    summary = "" if anomaly is None else sanitize(anomaly.sentence, SENTENCE_LIMIT)
+    counterexample = Counterexample(headline=group.headline, summary=summary, nodes=tuple(nodes.values()))
+    if anomaly is None or history is None:
+        return counterexample
+    context = find_context_without_operations(anomaly, history.operations, result.faults, result.duration_ns)
+    if is_proven_before_faults(anomaly, _find_group_kind(result, group), history):
+        summary += f" {NEEDS_NO_FAULT}"
+    elif context.start_ns and context.faults:
+        phrases = "; ".join(count_by_type(context.faults))
+        summary += f" Faults from {format_time(context.start_ns)} until then: {phrases}."
+    return replace(counterexample, summary=summary, context_ns=(context.start_ns, context.end_ns))
+
+
+def _describe_example(
     example: AnomalyExample,
+    worst_group: AnomalyGroup,
     result: Result,
     sources: CounterexampleSources,
     history: History,
     nodes: Mapping[str, NodeRow],
-) -> Relations:
-    is_foreign = not result.plan and not history.header.splitbrain  # other tools do not verify their faults
-    return Relations(
-        example=example,
-        faults=[fault for fault in result.faults if fault.proven or fault.file_damage or is_foreign],
-        events=select_shards(sources.events, example, history),
-        has_shards=any(event.shard for event in sources.events),
-        nodes=nodes,
-        needed_faults=sources.needed_faults,
-    )
-
-
-def _describe_example(
-    relations: Relations, explanation: str, worst_group: AnomalyGroup, result: Result, history: History
 ) -> Counterexample:
     """Build the parts of the counterexample that depend on its example."""
-    example = relations.example
+    kind = _find_group_kind(result, worst_group)
     names = name_transactions(example)
+    context = find_context(example, history.operations, result.faults, sources.events, nodes)
     builder = StepBuilder(
         operations=history.operations,
-        relations=relations,
+        example=example,
+        context=context,
+        events=sources.events,
+        nodes=nodes,
         names=names,
         injected_ns=find_injections_ns(history.fault_events),
+        verifies_faults=bool(result.plan or history.header.splitbrain),
     )
     steps = tuple(map(_mark_ambiguous_time, builder.build_steps()))
     links = build_links(example, names)
@@ -271,36 +250,44 @@ def _describe_example(
         summary = example.summary
         # If the line of the decisive operation already says what is wrong, no conclusion repeats it.
         conclusion = "" if example.ending else example.summary
-    if not conclusion and not explanation and not relations.is_explained:
-        conclusion = _find_other_cause(result, example)
+
+    facts = list(list_deciding_facts(example, kind, steps, history))
+    if needs_no_fault(example, kind, history, sources.check_prefix):
+        facts.append(NEEDS_NO_FAULT)
+    facts.append(describe_refusal(example, history, result.plan.get("options", {})))
+    if context is not None:
+        facts.append(_count_earlier_faults(context, result))
 
     headline = worst_group.headline
     if len(example.calls) == 1:
-        headline = sanitize(_find_group_kind(result, worst_group).alone, TITLE_LIMIT) or headline
+        headline = sanitize(kind.alone, TITLE_LIMIT) or headline
+    operations = _build_operations(example, names, steps, history)
     return Counterexample(
         headline=headline,
         summary=summary,
         moments=steps,
+        context_ns=None if context is None else (context.start_ns, context.end_ns),
         conclusion=conclusion,
-        explanation=explanation,
-        operations=_build_operations(example, names, steps, history),
+        explanation=" ".join(filter(None, facts)),
+        operations=operations,
         links=links,
-        nodes=_fit_nodes_to_steps(relations.nodes.values(), steps),
+        nodes=_fit_nodes_to_steps(nodes.values(), steps),
+        exchanges=list_http_exchanges(operations, history),
     )
+
+
+def _count_earlier_faults(context: Context, result: Result) -> str:
+    """Point out the faults before the context, since damage can stay hidden for a long time; "" if there are none."""
+    earlier = [fault for fault in result.faults if fault.start_ns < context.start_ns and fault not in context.faults]
+    if not earlier:
+        return ""
+    return f"Not shown: {format_count(len(earlier), 'earlier fault')}, which may matter too."
 
 
 def _mark_ambiguous_time(step: Step) -> Step:
     if step.log is None or not step.log.is_time_ambiguous:
         return step
     return replace(step, text=f"{step.text} (Clock skew makes this time ambiguous.)")
-
-
-def _find_other_cause(result: Result, example: AnomalyExample) -> str:
-    """Return what else may have caused the anomaly according to its checker, such as a client that retries."""
-    for numbered in list_anomalies(result):
-        if numbered.anomaly.decisive_op == example.decisive.index and numbered.anomaly.other_cause:
-            return sanitize(numbered.anomaly.other_cause)
-    return ""
 
 
 def _build_operations(

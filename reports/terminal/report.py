@@ -8,17 +8,19 @@
      1  11.83 s  A partition isolates n2, the leader, from the other four.
      ...
 
-The guarantees, the faults, the anomaly counts, errors, advice and what was not tested are the same at any width. It
-needs no colour, and falls back to ASCII on a terminal without Unicode. `--format details` adds every checker's summary,
-the run's coverage, a timeline of the whole run, and staleness.
+The guarantees, the faults, the anomaly counts, errors, advice and what was not tested are the same at any width. The
+diagram and the quoted log line appear only if the report then fits on the screen. It needs no colour, and falls back to
+ASCII on a terminal without Unicode. `--format details` always has both, and adds every checker's summary, the run's
+coverage, a timeline of the whole run, and staleness.
 """
 
 from __future__ import annotations
 
+import math
 import re
 import shlex
 import textwrap
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -77,8 +79,8 @@ if TYPE_CHECKING:
 
 WIDEST: Final = 100
 """Wider lines are hard to read."""
-LINES_MAX: Final = 30
-"""Blank lines are omitted where they would make the report longer than this."""
+SCREEN_LINES: Final = 24
+"""The height of the screen if the output is not a terminal, or a smaller one."""
 DURATIONS_MAX: Final = 8
 NARROWEST: Final = 40
 LABEL_WIDTH: Final = 11
@@ -106,7 +108,7 @@ def print_verdict(
     console: Console | None = None,
     *,
     details: bool = False,
-    is_final: bool = True,
+    ending: Sequence[str] | None = None,
 ) -> None:
     """Print the report. The console's own settings (NO_COLOR, a pipe) decide about colour.
 
@@ -114,13 +116,14 @@ def print_verdict(
         run: None for a history file.
         console: None for standard output.
         details: Whether to print every checker's summary and the run's coverage first.
-        is_final: False if a summary follows, which gives the verdict and the commands to try next.
+        ending: The formatted lines that replace the commands to try next.
     """
     console = console or make_console()
     wrapper = _LineWrapper(min(console.width, WIDEST), unicode="utf" in console.encoding.lower())
     writer = _ReportWriter(result, counterexample, run, wrapper)
     lines = list(writer.format_details()) if details else []
-    lines += writer.lay_out(is_final=is_final)
+    height = max(SCREEN_LINES, console.height) if console.is_terminal else SCREEN_LINES
+    lines += writer.lay_out(math.inf if details else height, ending)
     for line in lines:
         # The terminal wraps these itself. So a command stays intact for copying; see `_format_command`.
         if line.no_wrap is False or console.width < NARROWEST:
@@ -242,7 +245,7 @@ def _format_steps(counterexample: Counterexample, wrapper: _LineWrapper) -> list
 
 
 def _format_log_line(counterexample: Counterexample, wrapper: _LineWrapper) -> list[Text]:
-    """Quote the server log line that shows the cause: a deletion, or else the last one in the counterexample."""
+    """Quote a server log line: that of a deletion, or else the last one in the counterexample."""
     lines = [step.log for step in counterexample.moments if step.log]
     deletions = [step.log for step in counterexample.moments if step.log and step.form == "deletion"]
     if not lines:
@@ -259,8 +262,6 @@ def _format_cause(counterexample: Counterexample, wrapper: _LineWrapper) -> list
     lines = wrapper.label_list("http", counterexample.exchanges, max_lines=8)
     lines += wrapper.label_list("disturbed", counterexample.disturbed, max_lines=3)
     lines += wrapper.label_list("killed", counterexample.forced_kills, max_lines=2)
-    if counterexample.damage_note:
-        lines += wrapper.label("disk", counterexample.damage_note, max_lines=None)
     if counterexample.why is not None:
         lines += wrapper.label("why", counterexample.why.text, max_lines=None)
     lines += wrapper.label_list("tried", counterexample.tried, max_lines=2)
@@ -310,19 +311,18 @@ class _ReportWriter:
         self._wrapper = wrapper
         self._glyphs = UNICODE if wrapper.unicode else ASCII
 
-    def lay_out(self, *, is_final: bool) -> list[Text]:
-        """Return the verdict, the counterexample with its timeline, and the labelled lines."""
+    def lay_out(self, height: float, ending: Sequence[str] | None) -> list[Text]:
+        """Return the verdict, the counterexample and the labelled lines, with the optional parts that fit `height`."""
         counterexample = self._counterexample
         wrapper = self._wrapper
 
-        head = [*self._format_head(is_final=is_final), *self._format_guarantees(), *self._format_faults()]
+        head = [*self._format_head(), *self._format_guarantees(), *self._format_faults()]
         if self._result.counts.operations and not counterexample.groups:
             head += wrapper.label("operations", describe_outcomes(self._result), max_lines=None)
         for warning in counterexample.warnings:
             head += wrapper.label("warning", warning, _INCONCLUSIVE, max_lines=None)
         tail = self._format_findings() if counterexample.groups else list(self._format_not_tested())
         tail += self._format_weakest()
-        tail += _format_log_line(counterexample, wrapper)
         tail += _format_cause(counterexample, wrapper)
         tail += _format_services(counterexample, wrapper)
         tail += _format_versions(counterexample, wrapper)
@@ -331,30 +331,39 @@ class _ReportWriter:
         if self._lacks_evidence():
             advice = sanitize(" ".join(list_advice(self._result)), TEXT_LIMIT)
             tail += wrapper.label("next", advice, "bold", max_lines=None) if advice else []
-        if is_final:
+        if ending is None:
             tail += self._format_commands()
+        else:
+            tail += [Text(wrapper.make_encodable(line), no_wrap=False) for line in ending]
 
         if counterexample.moments:
-            timeline = draw_counterexample(counterexample, wrapper.width, self._glyphs)
-            body = [_format_steps(counterexample, wrapper), timeline]
+            steps = _format_steps(counterexample, wrapper)
+            diagram = draw_counterexample(counterexample, wrapper.width, self._glyphs)
         elif counterexample.groups and counterexample.summary:
-            body = [wrapper.wrap(" ", counterexample.summary, max_lines=None)]
+            steps = wrapper.wrap(" ", counterexample.summary, max_lines=None)
+            diagram = []
         else:
             return head + tail
-        blocks = [block for block in (*body, tail) if block]
-        spare = LINES_MAX - len(head) - sum(map(len, blocks))
+
+        # The terminal wraps a long command, so that takes several rows. The shell's prompt needs one too.
+        spare = height - 1 - sum(max(1, math.ceil(line.cell_len / wrapper.width)) for line in (*head, *steps, *tail))
+        if len(diagram) > spare:
+            diagram = []
+        spare -= len(diagram)
+        log_line = _format_log_line(counterexample, wrapper)
+        if len(log_line) <= spare:
+            spare -= len(log_line)
+            tail = log_line + tail
         lines = head
-        for position, block in enumerate(blocks):
+        for position, block in enumerate(filter(None, (steps, diagram, tail))):
             lines += [Text(), *block] if position < spare else block
         return lines
 
-    def _format_head(self, *, is_final: bool) -> list[Text]:
+    def _format_head(self) -> list[Text]:
         """Format the verdict with its headline, and the subject of the run. A plain pass needs no headline."""
         result = self._result
         wrapper = self._wrapper
         verdict = f"{format_outcome(result)} {GLYPHS[result.outcome].choose(unicode=wrapper.unicode)}"
-        if not is_final:
-            verdict = "Found:"
         subject = ", ".join([sanitize(result.title, limit=120), *list_facts(result)])
         if self._counterexample.groups:  # the other reports have a line for the operations
             subject += f", {format_count(result.counts.operations, 'operation')}"

@@ -36,8 +36,6 @@ WITHOUT_PROOF: Final = "without_proof"
 """The field of an injection that is true if its only evidence is the success of the user's command."""
 FILE_DAMAGE: Final = "file_damage"
 """The field of a power loss's completion that lists for each node what became of its files."""
-POSIX_ONLY: Final = "posix_only"
-"""The field beside it that lists the nodes with damage that POSIX allows, but ext4 does not cause."""
 KILLED_TO_HEAL: Final = "killed_to_heal"
 """The field of a healing that lists the nodes whose servers had to be killed for it."""
 CUT_SHORT: Final = "cut_short"
@@ -62,7 +60,6 @@ class FaultWindow:
         program: The only program of these nodes that it targeted; "" for whole nodes.
         crash_point: The file system call that it waited for, as in "just after `dump` is renamed"; else "".
         file_damage: Each node and what a power loss rolled back or tore there, as in ("n1", "log is torn").
-        posix_only: The nodes with damage that POSIX allows, but ext4 does not cause.
         killed_to_heal: The nodes whose servers had to be killed to heal it.
         detail: A human-readable description, such as "n1 n2 | n3 n4 n5".
         roles, phase: The role of each node, and what the cluster was doing, when the fault was injected; empty if
@@ -109,7 +106,6 @@ class FaultWindow:
     program: str = ""
     crash_point: str = ""
     file_damage: tuple[tuple[str, str], ...] = ()
-    posix_only: tuple[str, ...] = ()
     killed_to_heal: tuple[str, ...] = ()
     is_unmet: bool = False
     only_bystanders: bool = False
@@ -238,7 +234,6 @@ class WindowBuilder:
             program=_read_text(fields, "program"),
             crash_point=_read_text(fields, "crash_point"),
             file_damage=_read_file_damage(fields),
-            posix_only=_read_names(fields, POSIX_ONLY),
             is_cut_short=fields.get(CUT_SHORT) is True,
             has_other_successor=fields.get(OTHER_SUCCESSOR) is True,
             detail=_read_text(fields, "detail"),

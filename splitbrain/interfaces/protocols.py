@@ -344,13 +344,11 @@ class PowerLoss(NamedTuple):
         lost_bytes: The total over all files, each counted from its first lost byte to its end.
         damage: The files that lost writes and the directory changes that were rolled back, each as a phrase.
         limitation: The part of the power loss that could not be simulated, and why; "" if none.
-        is_posix_only: Whether some of the damage is allowed by POSIX, but not caused by ext4.
     """
 
     lost_bytes: int
     damage: Sequence[str] = ()
     limitation: str = ""
-    is_posix_only: bool = False
 
 
 @runtime_checkable

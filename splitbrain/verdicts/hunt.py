@@ -34,7 +34,8 @@ class HuntFinding(msgspec.Struct, frozen=True, kw_only=True):
         guaranteed: True if it violates a declared guarantee; None if the system declares none.
         run_number: The number of that run, from 1.
         found_s: Seconds from the beginning of the hunt until that run was checked.
-        means: The faults that took effect in that run, and its unusual values, in words.
+        means: The faults of that run, counted by type.
+        settings: Its unusual values, such as "workload register, rate 200".
         runs: How many runs showed it.
         run: The directory of that run.
         plan: A plan for `splitbrain run`: the shrunk one, if there is one.
@@ -52,6 +53,7 @@ class HuntFinding(msgspec.Struct, frozen=True, kw_only=True):
     run_number: int
     found_s: float
     means: str
+    settings: str = ""
     runs: int = 1
     run: str
     plan: str

@@ -46,7 +46,6 @@ class FaultEvidence(msgspec.Struct, frozen=True):
         program: The only program of its nodes that it affected; empty if it affected whole nodes.
         crash_point: The file system call that it waited for, as in "just after `dump` is renamed"; else empty.
         file_damage: Each node and what a power loss rolled back or tore there, as in ["n1", "log is torn"].
-        posix_only: The nodes with damage that POSIX allows, but ext4 does not cause.
         killed_to_heal: The nodes whose servers had to be killed to heal it.
         offset_ms: The largest clock offset that was measured on its nodes, without a sign; 0 if none was.
         facts: The properties of its fault type.
@@ -72,7 +71,6 @@ class FaultEvidence(msgspec.Struct, frozen=True):
     program: str = ""
     crash_point: str = ""
     file_damage: tuple[tuple[str, str], ...] = ()
-    posix_only: tuple[str, ...] = ()
     killed_to_heal: tuple[str, ...] = ()
     offset_ms: float = 0.0
     facts: FaultFacts = UNKNOWN

@@ -131,7 +131,6 @@ class Anomaly(msgspec.Struct, frozen=True, omit_defaults=True):
         before: The only states possible when the window opens, in words ("3", "1 or 2"); "" where that means nothing.
         rule: The rule of the certificate, for the checker's verifier, see `checkers.certificates`.
         certificate: JSON data from which that verifier re-derives the violation on raw events.
-        other_cause: A sentence that names a second possible cause, such as a client that retries; "" for none.
         signature: Text that distinguishes it from anomalies of the same name with another cause, and is stable across
             runs: the line with which a server exited, without its numbers. "" if only the name is known.
         proven_ns: The time by which it is proven, if its proof needs nothing later; null for the end of the history.
@@ -148,7 +147,6 @@ class Anomaly(msgspec.Struct, frozen=True, omit_defaults=True):
     before: str = ""
     rule: str = ""
     certificate: dict[str, Any] = msgspec.field(default_factory=dict)
-    other_cause: str = ""
     signature: str = ""
     proven_ns: int | None = None
     faults: tuple[str, ...] = ()

@@ -21,7 +21,7 @@ from splitbrain.history.files import read_content
 
 Json = dict[str, Any]
 
-MOMENTS_MAX = 7
+MOMENTS_MAX = 9
 ROUNDING = 0.06
 """A counterexample gives a duration with two digits, so it may be off by this fraction."""
 UNITS_NS = {"µs": 1e3, "ms": 1e6, "s": 1e9}
@@ -56,6 +56,8 @@ def find_false_claims(run: Path) -> list[str]:
     numbers = [moment["number"] for moment in moments]
     if times_ns != sorted(times_ns) or numbers != list(range(1, len(moments) + 1)):
         problems.append("the moments are not in order")
+
+    problems += oracle.check_faults_are_complete()
 
     groups = oracle.counterexample.get("groups", ())
     has_example = any(group.get("ops") for group in groups)
@@ -101,10 +103,46 @@ class CounterexampleOracle:
             "election": self._is_true_election,
             "deletion": self._is_true_deletion,
             "operation": self._is_true_operation,
+            "group": self._is_true_group,
         }
         is_true = rules.get(moment["form"])
         if is_true is None or not is_true(moment):
             yield f"not shown: {text}"
+
+    def check_faults_are_complete(self) -> Iterator[str]:
+        """Check that each fault that began in the context is a step, or lies in a group that counts its type."""
+        moments = self.counterexample.get("moments")
+        if not moments:
+            return
+        start_ns, end_ns = self.counterexample["context_ns"]
+        groups = [moment for moment in moments if moment["form"] == "group"]
+        for fault in self._list_faults_without_step(start_ns, end_ns):
+            word = fault["kind"].split("-")[0]
+            if not any(word in group["text"] and fault["start_ns"] <= group["stop_ns"] for group in groups):
+                yield f"{fault['fault']} is missing"
+
+    def _list_faults_without_step(self, start_ns: int, end_ns: int) -> list[Json]:
+        """List the faults that began in an interval, and have no step of their own."""
+        shown = {moment.get("fault") for moment in self.counterexample["moments"]}
+        faults = json.loads((self.run / "verdict.json").read_text())["faults"]
+        return [fault for fault in faults if start_ns <= fault["start_ns"] <= end_ns and fault["fault"] not in shown]
+
+    def _is_true_group(self, moment: Json) -> bool:
+        """Whether at least as many events of each type happened in a group's time, on the nodes that it names."""
+        start_ns, stop_ns = moment["time_ns"], moment["stop_ns"]
+        faults = self._list_faults_without_step(start_ns, stop_ns)
+        for phrase in moment["text"].partition(" s: ")[2].split("; "):
+            count, word, *_ = phrase.split()
+            nodes = set(re.findall(r"\bn\d\b", phrase))
+            if pattern := {"leader": ELECTED_LINE, "log": DROPPED_LINE}.get(word):
+                times_ns = [time_ns for node in nodes for time_ns, _ in self._search_log(node, pattern)]
+                actual = sum(start_ns <= time_ns <= stop_ns for time_ns in times_ns)
+            else:
+                same_type = [fault for fault in faults if fault["kind"].startswith(word.removesuffix("s"))]
+                actual = sum(nodes.issuperset(fault["nodes"]) for fault in same_type)
+            if actual < int(count):
+                return False
+        return True
 
     def _search_log(self, node: str, pattern: str) -> Iterator[tuple[int, re.Match[str]]]:
         for time_ns, text in self.logs[node]:
@@ -122,7 +160,7 @@ class CounterexampleOracle:
             value = event.get("value")
             if "type" not in event:
                 last_invocations[event["f"]] = event
-            elif event["type"] == "ok" and isinstance(value, dict) and value.get("fault") == fault:
+            elif isinstance(value, dict) and value.get("fault") == fault:
                 return last_invocations[event["f"]], event
         raise AssertionError(f"there is no {prefix} of {fault}")
 
@@ -130,6 +168,11 @@ class CounterexampleOracle:
         invocation, completion = self._find_fault_events(moment["fault"], "start-")
         fault = completion["value"]
         text = moment["text"]
+        measured = json.loads((self.run / "verdict.json").read_text())["faults"]
+        evidence = next(each for each in measured if each["fault"] == moment["fault"])
+        if (" (unverified)" in text) == evidence["proven"]:
+            return False
+        text = text.replace(" (unverified)", "")
         if duration := re.search(r", for (?P<number>[\d.]+) (?P<unit>µs|ms|s)\.$", text):
             stop, _ = self._find_fault_events(moment["fault"], "stop-")
             actual_ns = stop["time"] - moment["time_ns"]
@@ -138,15 +181,13 @@ class CounterexampleOracle:
                 return False
             text = f"{text[: duration.start()]}."
         if offset := re.search(r" of up to ([\d,]+) ms", text):
-            measured = json.loads((self.run / "verdict.json").read_text())["faults"]
-            offset_ms = next(each["offset_ms"] for each in measured if each["fault"] == fault["fault"])
-            if _parse_number(offset[1]) != round(offset_ms):
+            if _parse_number(offset[1]) != round(evidence["offset_ms"]):
                 return False
             text = text.replace(offset[0], "")
-        # A power loss may occur at any time until the nemesis operation completes.
-        latest_ns = completion["time"] if fault["kind"] == "power" else invocation["time"]
+        # A crash may occur at any time until the nemesis operation completes.
+        latest_ns = completion["time"] if fault["kind"] in ("power", "kill") else invocation["time"]
         is_in_time = invocation["time"] <= moment["time_ns"] <= latest_ns
-        return fault["proven"] and is_in_time and text in _list_fault_sentences(fault)
+        return is_in_time and text in _list_fault_sentences(fault)
 
     def _is_true_healing(self, moment: Json) -> bool:
         invocation, completion = self._find_fault_events(moment["fault"], "stop-")
@@ -204,6 +245,8 @@ class CounterexampleOracle:
         return count
 
     def _is_true_deletion(self, moment: Json) -> bool:
+        if rollback := re.fullmatch(r"(\w+) rolls its log back\.", moment["text"]):
+            return moment["time_ns"] in dict(self._search_log(rollback[1], DROPPED_LINE))
         claim = re.fullmatch(DELETION_SENTENCE, moment["text"])
         if claim is None:
             return False

@@ -391,7 +391,7 @@ class Hunt(Campaign):
             sample,
             faults=tuple(name for name in sample.faults if name in took_effect),
             conditions=tuple(name for name in sample.conditions if name in took_effect),
-            crashes=facts.crashes,
+            has_crash_points=sample.has_crash_points and bool(took_effect.difference(sample.faults, sample.conditions)),
         )
 
     def _update_overhead(self, overhead_s: float) -> None:
@@ -468,7 +468,8 @@ class Hunt(Campaign):
                 guaranteed=violation.guaranteed,
                 run_number=planned_run.number,
                 found_s=round(seconds, 1),
-                means=self._narrow_sample(planned_run.sample, facts).describe(),
+                means=facts.fault_counts,
+                settings=planned_run.sample.describe_settings(),
                 run=str(result.run.path),
                 plan=str(result.run.file("plan.json")),
                 tried=counterexample.tried if counterexample is not None and facts.recovery_limit_s else (),

@@ -32,7 +32,6 @@ from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.monitors.try_large_values import TryLargeValues
 from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.harness.runs.set_up import UnreachableClockError
-from splitbrain.harness.shrink.suspects import describe_fault
 from splitbrain.history.exit_reasons import make_signature
 from splitbrain.history.faults import FaultWindow, fault_windows
 from splitbrain.history.functions import may_write
@@ -41,6 +40,7 @@ from splitbrain.history.profile import Profile, learn_profile
 from splitbrain.plan import Plan
 from splitbrain.plan.script import FileOperation, PlannedFault
 from splitbrain.reports.counterexample.stored import EXPERIMENTS_FILE, ExperimentResults
+from splitbrain.reports.summary import format_fault_counts
 from splitbrain.verdicts.anomalies import list_symptoms
 from splitbrain.verdicts.hunt import NOT_GUARANTEED, NOT_RECOVERED, Column
 from splitbrain.verdicts.result import CoverageGap, Finding, Result
@@ -58,7 +58,7 @@ class Sample:
     Attributes:
         faults: The names of its scenarios, or of its fault types.
         conditions: The types of its background faults.
-        crashes: Descriptions of its crash points.
+        has_crash_points: Whether any of its crashes waits for a file operation.
         columns: Everything else that varies between runs.
         usual: The columns that a plain run has too, so that `describe` leaves them out.
         has_other_size: Whether the hunt has changed the number of nodes, which the system may not support.
@@ -69,7 +69,7 @@ class Sample:
 
     faults: tuple[str, ...] = ()
     conditions: tuple[str, ...] = ()
-    crashes: tuple[str, ...] = ()
+    has_crash_points: bool = False
     columns: tuple[Column, ...] = ()
     usual: frozenset[Column] = frozenset()
     has_other_size: bool = False
@@ -77,14 +77,19 @@ class Sample:
     service_limit_s: float | None = None
     draws: tuple[Draw, ...] = ()
 
-    def describe(self, *, briefly: bool = False) -> str:
-        """Return text such as "partition-leader, kill-all; workload register". `briefly` omits the crash points."""
-        crashes = self.crashes
-        if briefly and crashes:
-            crashes = ("crashes at file operations",)
-        conditions = [f"under {join_words(self.conditions)}"] if self.conditions else []
-        values = [column.describe() for column in self.columns if column not in self.usual]
-        return "; ".join(", ".join(part) for part in (self.faults, conditions, crashes, values) if part)
+    def describe(self) -> str:
+        """Return text such as "partition-leader, kill-all; workload register"."""
+        parts = [", ".join(self.faults)]
+        if self.conditions:
+            parts.append(f"under {join_words(self.conditions)}")
+        if self.has_crash_points:
+            parts.append("crashes at file operations")
+        parts.append(self.describe_settings())
+        return "; ".join(filter(None, parts))
+
+    def describe_settings(self) -> str:
+        """Return its unusual values, such as "workload register, rate 200"."""
+        return ", ".join(column.describe() for column in self.columns if column not in self.usual)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -150,7 +155,7 @@ class HuntRunFacts:
         kinds: The types of all faults that took effect.
         unfinished: Its last scenario, which its end may have interrupted; "" if that had come before, or there was
             none.
-        crashes: Descriptions of the crashes that took effect.
+        fault_counts: Its faults by type, such as "3 partitions, 1 kill".
         states: The states that it reached (`states.py`).
         missing: The required guarantees that it did not test, each with its advice.
         limits, warnings: Its coverage gaps and its warnings: a sentence for each `CoverageGap.rule`.
@@ -173,7 +178,7 @@ class HuntRunFacts:
     took_effect: frozenset[str] = frozenset()
     kinds: frozenset[str] = frozenset()
     unfinished: str = ""
-    crashes: tuple[str, ...] = ()
+    fault_counts: str = ""
     states: frozenset[str] = frozenset()
     missing: Mapping[str, str] = field(default_factory=dict)
     limits: Mapping[str, str] = field(default_factory=dict)
@@ -288,7 +293,7 @@ class HuntRun(PlannedRun[HuntRunFacts]):
             took_effect=frozenset(effective_faults),
             kinds=frozenset(window.kind for window in fault_windows(events) if window.had_effect),
             unfinished="" if self.is_simulated else _name_unfinished(self.plan, events),
-            crashes=describe_effective_crashes(self.plan, events),
+            fault_counts=format_fault_counts(finished.result.faults),
             states=find_states(finished),
             limits={gap.rule: gap.detail for gap in finished.result.gaps if not gap.is_warning},
             missing={row.guarantee: row.advice for row in finished.result.guarantees if row.is_missing},
@@ -415,18 +420,6 @@ def _name_unfinished(plan: Plan, events: Sequence[Op]) -> str:
     instances = dict.fromkeys(_find_planned(plan.faults, window, events).scenario for window in fault_windows(events))
     names = [instance.partition("#")[0] for instance in instances if instance]
     return names[-1] if names and names.count(names[-1]) == 1 else ""
-
-
-def describe_effective_crashes(plan: Plan, events: Sequence[Op]) -> tuple[str, ...]:
-    """Name the planned faults that waited for a file system call and took effect, without duplicates."""
-    if plan.faults is None:
-        return ()
-    crashes = []
-    for window in fault_windows(events):
-        fault = _find_planned(plan.faults, window, events)
-        if window.had_effect and fault.after is not None and (fault.after.file or fault.after.is_file_syscall):
-            crashes.append(describe_fault(fault))
-    return tuple(dict.fromkeys(crashes))
 
 
 def _find_planned(faults: Sequence[PlannedFault], window: FaultWindow, events: Sequence[Op]) -> PlannedFault:

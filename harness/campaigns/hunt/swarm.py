@@ -23,7 +23,6 @@ from splitbrain.harness.campaigns.hunt.trials import Trials
 from splitbrain.harness.clients.choices import ChoicePlaceholder, reopen, with_values
 from splitbrain.harness.planning.resolve import can_stop_early
 from splitbrain.harness.planning.test import Test
-from splitbrain.harness.shrink.suspects import describe_fault
 from splitbrain.history.profile import Profile
 from splitbrain.interfaces.clients import LARGE_VALUE
 from splitbrain.interfaces.protocols import TRACER
@@ -154,7 +153,7 @@ class Swarm:
         return plan, Sample(
             faults=tuple(dict.fromkeys([*choice.scenarios, *tried])),
             conditions=(choice.background,) if choice.background else (),
-            crashes=tuple(dict.fromkeys(map(describe_fault, crashes))),
+            has_crash_points=bool(crashes),
             columns=tuple(columns),
             usual=frozenset(usual),
             has_other_size=bool(subject.served_sizes) and plan.nodes != self.plan.nodes,

@@ -60,15 +60,6 @@ def choose_kept_extension(durable_size: int, extended_size: int, random: Random)
     return [Piece(extended_size - 1, b"\0")] if survives else []
 
 
-def is_posix_only(durable: bytes, written: bytes, kept: bytes) -> bool:
-    """Whether an append is torn within a page. ext4 writes whole pages.
-
-    >>> is_posix_only(b"a", b"abc", kept=b"ab"), is_posix_only(b"aa", b"bb", kept=b"ab")
-    (True, False)
-    """
-    return len(durable) < len(kept) < len(written) and len(kept) % PAGE_BYTES != 0
-
-
 def _find_changed_sectors(durable: bytes, written: bytes) -> list[Piece]:
     size = min(len(durable), len(written))
     sectors = []

@@ -47,7 +47,6 @@ from splitbrain.harness.environments.linux.torn_writes import (
     Piece,
     choose_kept_extension,
     choose_kept_pieces,
-    is_posix_only,
 )
 from splitbrain.interfaces.protocols import PowerLoss
 from splitbrain.randomness.streams import Streams
@@ -243,7 +242,6 @@ class Volume:
         inodes = {inode for inode, _ in written}
         torn = []
         dropped = []
-        posix_only = bool(undone)
         for name, entry in self._list_files().items():
             if entry.inode() not in inodes:
                 continue
@@ -267,11 +265,10 @@ class Volume:
                 dropped.append(f"{name} lost its unsynced writes")
             elif kept != content:
                 torn.append(f"{name} is torn: it kept {kept_bytes:,} unsynced bytes")
-                posix_only |= is_posix_only(durable, content, kept)
         lost_bytes = self._count_lost_bytes(before)
         self.resume_watcher()
         phrases = [escape_unencodable(phrase) for phrase in (*undone[:PHRASES_MAX], *(torn + dropped)[:PHRASES_MAX])]
-        return PowerLoss(lost_bytes, phrases, limitation, posix_only)
+        return PowerLoss(lost_bytes, phrases, limitation)
 
     def fill(self) -> None:
         """Allocate all free space to a filler file."""

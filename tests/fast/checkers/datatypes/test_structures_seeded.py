@@ -251,8 +251,6 @@ def test_a_violation_gets_a_small_witness_and_an_explanation(model, counterexamp
     assert anomaly.name == name
     assert anomaly.sentence == sentence
     assert len(anomaly.ops) == witness_size
-    other_cause = APPLIED_TWICE if sentence.endswith(APPLIED_TWICE) else ""
-    assert anomaly.other_cause == other_cause
 
 
 VALID = {

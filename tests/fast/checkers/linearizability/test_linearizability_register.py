@@ -123,17 +123,6 @@ def test_a_stale_read_is_reported_with_the_write_that_it_missed() -> None:
     assert anomaly.sentence.startswith(sentence)
 
 
-def test_a_write_that_reappears_may_be_the_retry_of_a_client() -> None:
-    """If a read sees the newer value afterwards, the write was not applied again: then the read was stale."""
-    retried = (
-        "Either that read was stale, or the write of 1 was applied again, for example by a client's automatic retry."
-    )
-    script = operation(0, "write", 1) + operation(1, "write", 2) + operation(2, "read", 2)
-    assert only_anomaly(script + operation(2, "read", 1)).sentence.endswith(retried)
-    assert retried not in only_anomaly(script + operation(2, "read", 1) + operation(2, "read", 2)).sentence
-    assert retried not in only_anomaly(operation(1, "write", 2) + operation(2, "read", None)).sentence
-
-
 def test_a_stale_read_of_the_initial_value() -> None:
     anomaly = only_anomaly(operation(0, "write", 1) + operation(1, "read", 1) + operation(2, "read", None))
     assert anomaly.name == "stale-read"
@@ -205,7 +194,7 @@ def test_repeated_values_are_checked_by_search() -> None:
     assert anomaly.rule == "search"
     assert anomaly.ops == (6, 8)
     assert anomaly.before == "1"
-    assert anomaly.sentence.startswith("p1 read 1 after p0 had written 2, and nothing wrote 1 in between. Either ")
+    assert anomaly.sentence == "p1 read 1 after p0 had written 2, and nothing wrote 1 in between."
 
 
 def test_a_proof_by_search_is_minimal() -> None:

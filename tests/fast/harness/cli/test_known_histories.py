@@ -42,17 +42,6 @@ KNOWN = {
         1,
         "p1 read: nothing",
     ),
-    "a client may have retried": (
-        [
-            {"splitbrain": 1, "model": "register"},
-            *operation(0, "write", 1),
-            *operation(0, "write", 2),
-            *read(1, 2),
-            *read(1, 1),
-        ],
-        1,
-        "for example by a client's automatic retry",
-    ),
     "a client may have retried an append": (
         [*operation(0, "txn", [["append", "x", 1]]), *operation(1, "txn", [["r", "x", [1, 1]]])],
         1,

@@ -27,8 +27,6 @@ from splitbrain.history.servers import Limit, Overrun
 from splitbrain.interfaces.system import System
 from splitbrain.plan import Plan
 from splitbrain.reports.counterexample import Counterexample, CounterexampleSources, build_counterexample
-from splitbrain.reports.counterexample.calls import read_call
-from splitbrain.reports.counterexample.groups import group_anomalies, with_counterexample
 from splitbrain.reports.counterexample.logs import Origin, index_logs, read_events, read_origin
 from splitbrain.reports.counterexample.nodes import build_node_rows
 from splitbrain.reports.counterexample.picture import draw_run
@@ -92,7 +90,7 @@ def steps_of(counterexample: Counterexample) -> list[str]:
 # ── which example, and in which words ────────────────────────────────────────────────────────────────────────────────
 
 
-def test_an_example_with_one_client_is_preferred_to_one_with_two_and_a_cas() -> None:
+def test_the_first_read_that_missed_a_write_is_the_example() -> None:
     counterexample = counterexample_of(
         make_history(
             "cas-register",
@@ -108,12 +106,12 @@ def test_an_example_with_one_client_is_preferred_to_one_with_two_and_a_cas() -> 
     assert counterexample.headline == "Stale read"
     assert (
         counterexample.summary
-        == "p3's write of 3 to x was acknowledged. 10 ms later p3 read x and found 2, an older value."
+        == "p1's write of 2 to x was acknowledged. 10 ms later p2 read x and found 1, an older value."
     )
     assert steps_of(counterexample) == [
+        "p0 writes 1 to x, acknowledged by n1.",
         "p1 CAS x 1→2, acknowledged by n1.",
-        "p3 writes 3 to x, acknowledged by n1.",
-        "p3 reads x from n1: 2, an older value.",
+        "p2 reads x from n1: 1, an older value.",
     ]
     assert [moment.decisive for moment in counterexample.moments] == [False, False, True]
 
@@ -584,7 +582,7 @@ def test_a_node_loses_power_only_after_its_last_response() -> None:
     counterexample = build_counterexample(
         msgspec.structs.replace(result, faults=(power,)), CounterexampleSources(recorded, [elected("n1", 0)])
     )
-    assert steps_of(counterexample)[1:3] == ["p0 writes 2 to x, acknowledged by n1.", "n1 loses power."]
+    assert steps_of(counterexample)[2:4] == ["p0 writes 2 to x, acknowledged by n1.", "n1 loses power."]
 
 
 @pytest.mark.parametrize("later", [[], [elected("n1", 80)]])
@@ -618,28 +616,6 @@ def test_stale_reads_do_not_exempt_a_lost_element(read: str, fsync: str, expecte
     counterexample = build_counterexample(result, CounterexampleSources(recorded))
     reason = counterexample.why.text if counterexample.why else None
     assert reason == expected
-
-
-def test_no_cause_is_named_that_the_example_contradicts() -> None:
-    writes: list[Operation] = [(0, "write", 1, None, "ok"), (0, "write", 2, None, "ok")]
-    recorded = make_history("register", [*writes, (1, "read", None, 1, "ok"), (0, "read", None, 1, "ok")])
-    result = check_by_model(recorded)
-    [named] = build_counterexample(result, CounterexampleSources(recorded)).groups[0].ops
-    # Event n happens at 10n ms, so the partition covers only the read that the checker names.
-    cut = NodeRow(
-        node="n1",
-        troubles=(NodeFault("cut off", start_ns=named * 10 * MS, stop_ns=(named * 10 + 15) * MS, fault="partition-1"),),
-    )
-    [group] = group_anomalies(result, recorded.operations, {"n1": cut})
-    assert group.text == "at least 1 stale read"  # there are two, on one key
-    assert group.cause == "served by a node that was partitioned"
-
-    reads = [read_call(recorded.operations, row) for row in (2, 3)]
-    [same] = [read for read in reads if read.index == named]
-    [other] = [read for read in reads if read.index != named]
-    assert with_counterexample(group, same, {"n1": cut}) == group
-    contradicted = with_counterexample(group, other, {"n1": cut})
-    assert (contradicted.text, contradicted.cause) == (group.text, "")
 
 
 def test_a_counterexample_names_every_kill_that_was_unplanned() -> None:

@@ -161,7 +161,7 @@ def test_the_finding_its_counterexample_and_its_reason_come_first(page: str) -> 
     order = re.findall(r'<(?:section|article)[^>]* id="(\w+)"', page)
     assert order == ["verdict", "counterexample", "timeline", "findings", "faults", "checkers", "levels", "plan"]
     assert re.search(r"<h1[^>]*>Linearizability violated</h1>", page)
-    assert page.count('<li data-n="') == 5
+    assert page.count('<li data-n="') == 8  # five operations, and the faults since their node was last up to date
 
 
 def test_many_anomalies_of_one_type_are_one_group_with_five_examples() -> None:

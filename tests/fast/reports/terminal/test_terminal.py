@@ -24,7 +24,7 @@ from splitbrain.reports.counterexample.structure import (
     RoleSpan,
     Step,
 )
-from splitbrain.reports.terminal.report import LINES_MAX, format_counterexample, print_verdict
+from splitbrain.reports.terminal.report import SCREEN_LINES, format_counterexample, print_verdict
 from splitbrain.verdicts.result import CoverageGap, RequirementResult
 from splitbrain.verdicts.verdict import Outcome
 from tests.support.synthetic_evidence import build_evidence
@@ -54,8 +54,11 @@ FAULT = build_evidence(
 )
 
 
-def make_console(width: int = 80, encoding: str = "utf-8", colour: bool = False) -> Console:
+def make_console(width: int = 80, encoding: str = "utf-8", colour: bool = False, height: int = 0) -> Console:
+    """With a `height`, it is a terminal."""
     file = io.TextIOWrapper(io.BytesIO(), encoding=encoding, write_through=True)
+    if height:
+        return Console(file=file, width=width, height=height, force_terminal=True, color_system=None)
     return Console(file=file, width=width, highlight=False, force_terminal=colour, no_color=not colour)
 
 
@@ -80,7 +83,7 @@ def test_the_whole_block_at_80_columns(tmp_path: Path, monkeypatch: pytest.Monke
     monkeypatch.chdir(tmp_path)
     history = stale_history()
     assert (
-        render_verdict(violation(history), history, tmp_path)
+        render_verdict(violation(history), history, tmp_path, height=40)
         == """\
 VIOLATION ✗  Linearizability violated
 leader-follower / register on sim, seed 8842, 41.3 s, 5 operations
@@ -114,13 +117,21 @@ leader-follower / register on sim, seed 8842, 41.3 s, 5 operations
     )
 
 
+@pytest.mark.parametrize("details", [False, True])
+def test_a_diagram_that_does_not_fit_on_the_screen_is_only_in_the_details(tmp_path: Path, details: bool) -> None:
+    history = stale_history()
+    text = render_verdict(violation(history), history, tmp_path, details=details, height=24)
+    assert ("├──" in text) == details
+    assert "A partition isolates n1" in text
+
+
 @pytest.mark.parametrize("width", [60, 64, 75, 80, 100, 120, 200])
 @pytest.mark.parametrize("encoding", ["utf-8", "ascii"])
 def test_only_a_command_may_be_wider_than_the_screen(tmp_path: Path, width: int, encoding: str) -> None:
     history = stale_history(key="a key of quite some length")
     result = violation(history, title="a product with a long name / a workload with one on docker")
     lines = render_verdict(result, history, tmp_path, width=width, encoding=encoding).splitlines()
-    assert len(lines) <= LINES_MAX or width < 80
+    assert len(lines) <= SCREEN_LINES or width < 80
     for line in lines:
         assert len(line) <= min(width, 100) or re.match(r" (next|reproduce|report) +splitbrain ", line), line
 
@@ -154,7 +165,7 @@ def test_an_untested_run_names_its_coverage_gap_and_what_to_change(tmp_path: Pat
 
 def test_a_terminal_without_unicode_gets_ascii(tmp_path: Path) -> None:
     history = stale_history(value_of=lambda value: f"wért {value}")
-    text = render_verdict(violation(history), history, tmp_path, encoding="ascii")
+    text = render_verdict(violation(history), history, tmp_path, encoding="ascii", height=40)
     assert text.isascii()
     assert "VIOLATION [x]" in text
     assert "|---" in text
@@ -349,7 +360,9 @@ def test_the_log_line_of_a_deletion_is_quoted(width: int, place: str) -> None:
 
 def test_a_full_block_still_says_what_held_under_which_faults() -> None:
     nodes = tuple(NodeRow(node=f"n{n}", roles=(RoleSpan("leader", start_ns=n * MS, stop_ns=9 * MS),)) for n in range(5))
-    rows = tuple(GuaranteeRow(guarantee=f"g{n}", outcome="untested", detail="Not checked.") for n in range(LINES_MAX))
+    rows = tuple(
+        GuaranteeRow(guarantee=f"g{n}", outcome="untested", detail="Not checked.") for n in range(SCREEN_LINES)
+    )
     counterexample = Counterexample(headline="No anomalies found", nodes=nodes, guarantees=rows)
     faults = tuple(build_evidence(fault=f"f{n}", kind=f"kind{n}", proven=True) for n in range(20))
     console = make_console(40)

@@ -200,7 +200,7 @@ def test_repeatable_read_forbids_write_skew_on_the_rows_of_a_range():
     )
     verdict = Transactions("repeatable-read").check(history, Budget(60))
     assert verify(history, verdict) == []
-    assert verdict.summary.startswith("Weakest level violated: repeatable-read. Also violated: serializable,")
+    assert verdict.summary.startswith("Weakest level violated: repeatable-read. Also violated: ")
 
 
 NO_ROWS = {}

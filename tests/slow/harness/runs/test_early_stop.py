@@ -12,5 +12,5 @@ def test_a_weak_store_of_local_processes_is_stopped_long_before_its_time_limit(t
     limits = ["--nemesis", "none", "--time-limit", "120", "--quiet-period", "0.5", "--stop-on-violation"]
     assert main(["run", *weak, *limits, "--json", "--store", str(tmp_path)]) == 1
     result = json.loads(capsys.readouterr().out)
-    assert " was violated by the operation at event " in result["truncated"]
+    assert result["truncated"].endswith(" was violated.")
     assert result["duration_ns"] < 120e9

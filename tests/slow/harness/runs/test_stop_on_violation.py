@@ -21,7 +21,7 @@ def test_a_buggy_system_is_stopped_at_its_first_violation(tmp_path, capsys, work
     assert code == 1
     assert result["outcome"] == "violation"
     assert result["truncated"].startswith("The run was stopped ")
-    assert f"{guarantee} was violated by the operation at event " in result["truncated"]
+    assert result["truncated"].endswith(f": {guarantee} was violated.")
     assert result["duration_ns"] < 10e9
     assert "--stop-on-violation" in result["repeat"]
     answers = {}

@@ -7,7 +7,6 @@ from typing import Any
 import msgspec
 import pytest
 
-from splitbrain.checkers.core.kinds import COMMON_KINDS
 from splitbrain.history import Header, History
 from splitbrain.history.op import Op
 from splitbrain.randomness.streams import Random
@@ -15,8 +14,6 @@ from splitbrain.reports.counterexample.examples import find_missed_writes
 from tests.support.oracle.linearizability import linearizable
 from tests.support.oracle.registers import random_events, random_shape
 from tests.support.torture import Seeds, some_and_many
-
-STALE_READ = next(kind for kind in COMMON_KINDS if kind.name == "stale-read")
 
 
 def recorded(events: list[Op], header: Header) -> History:
@@ -32,7 +29,7 @@ def test_a_read_that_missed_an_acknowledged_write_is_not_linearizable(model: str
         shape = random_shape(random, model == "cas-register", "drop")
         events = random_events(random, shape, initial)
         history = recorded(events, Header(model=model, initial=initial))
-        examples = list(find_missed_writes(history, STALE_READ, [None], lambda _: 0))
+        examples = list(find_missed_writes(history, [None], lambda _: 0))
         if examples:
             with_examples += 1
             assert not linearizable(events, initial, "drop"), f"seed {seed}: {examples[0].summary}"

@@ -22,7 +22,6 @@ from splitbrain.harness.campaigns.hunt.hunt_run import (
     HuntRunFacts,
     Problem,
     ViolatedGuarantee,
-    describe_effective_crashes,
 )
 from splitbrain.harness.campaigns.options import Shard
 from splitbrain.harness.campaigns.planned_runs import WorkerResult
@@ -33,10 +32,8 @@ from splitbrain.harness.cli.stored_runs import find_latest, find_run
 from splitbrain.harness.clients.choices import find_choices
 from splitbrain.harness.runs.execute import execute_in_scratch
 from splitbrain.harness.runs.preparation import prepare_test
-from splitbrain.history.op import NEMESIS, Op
 from splitbrain.history.profile import Profile
-from splitbrain.plan import Plan
-from splitbrain.plan.script import FileOperation, PlannedFault, Trigger
+from splitbrain.plan.script import FileOperation
 from splitbrain.reports.terminal.hunt import format_summary
 from splitbrain.verdicts.hunt import NOT_RECOVERED
 from tests.support.campaigns import execute_runs_here, make_here, workers_here
@@ -359,17 +356,6 @@ def test_one_cluster_that_did_not_recover_is_kept_and_the_hunt_is_not_valid(outc
     assert hunt.provisional_codes == ()
 
 
-def test_a_finding_names_only_the_crashes_that_took_effect():
-    point = Trigger("rename", file="dump", when="after")
-    faults = tuple(PlannedFault(kind=kind, target="all", after=point) for kind in ("kill", "power"))
-    events = [
-        Op(index=0, process=NEMESIS, type="invoke", f="start-power", value={"planned": 1}),
-        Op(index=1, process=NEMESIS, type="ok", f="start-power", value={"planned": 1, "proven": True}),
-    ]
-    crashes = describe_effective_crashes(Plan(faults=faults), events)
-    assert crashes == ("a power loss of all nodes just after `dump` is renamed",)
-
-
 def test_a_hunt_gives_up_if_no_run_can_start(tmp_path):
     failures = dict.fromkeys(range(100), WorkerResult(outcome="infrastructure", reason="n1 exited."))
     assert run_hunt(Hunt(STORE, HuntOptions(runs=100)), failures, tmp_path).runs == 3
@@ -572,18 +558,15 @@ def test_a_hunt_whose_server_never_starts_implicates_no_size_and_shows_only_the_
     assert "What was tried" not in Path(hunt.report.page).read_text()
 
 
-def test_a_finding_names_only_the_scenarios_that_took_effect_and_its_html_report_implicates_no_value(tmp_path):
-    sampled = []
-
+def test_a_finding_counts_its_faults_by_type_and_its_html_report_implicates_no_value(tmp_path):
     def end_after_one_scenario(planned_run, _store):
-        sampled.extend(planned_run.sample.faults)
         result = violation_result("a")
-        return replace(result, facts=replace(result.facts, took_effect=frozenset(sampled[:1])))
+        facts = replace(result.facts, took_effect=frozenset(planned_run.sample.faults[:1]), fault_counts="40 kills")
+        return replace(result, facts=facts)
 
     hunt = Hunt(STORE, HuntOptions(runs=1))
     run_campaign(hunt, workers_here(end_after_one_scenario, count=1), tmp_path)
-    assert len(sampled) > 1
-    assert hunt.report.findings[0].means.startswith(f"{sampled[0]}; workload")
+    assert " faults      40 kills; workload " in format_summary(hunt.report)
     faults, values = Path(hunt.report.page).read_text().split("Workloads and settings")
     assert "✗ 1/1" in faults
     assert "✗" not in values.partition("</section>")[0]

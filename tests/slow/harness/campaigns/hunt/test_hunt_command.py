@@ -40,6 +40,18 @@ def test_findings_are_grouped_and_kept_whatever_the_number_of_jobs(tmp_path, cap
     assert deterministic_fields(parallel) == deterministic_fields(serial)
 
 
+def test_a_hunt_ends_with_its_finding_on_one_screen_under_one_verdict(tmp_path, capsys, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("COLUMNS", "80")
+    words = "hunt --nodes 3 --bug ack-before-fsync --seed 1 --nemesis power --no-shrink --jobs 1 --store store"
+    assert main(words.split()) == 1
+    before, ending = capsys.readouterr().out.split("VIOLATION ✗")
+    assert "lose power" not in before
+    assert "lose power" in ending
+    assert " found in run " in ending
+    assert sum(1 + len(line) // 81 for line in ending.splitlines()) < 24
+
+
 @pytest.mark.extended
 def test_a_finding_is_shrunk_to_a_plan_that_run_accepts(tmp_path, capsys):
     words = f"hunt {SHORT} --bug increment-outside-log -w counter --seed 1 --runs 20 --jobs 1 --json"

@@ -110,7 +110,6 @@ def test_a_power_loss_says_which_directory_entries_it_rolled_back(volume: Volume
         assert loss.limitation == ""
         if gone := before.keys() - read_tree(data).keys():
             assert loss.damage[0].startswith(f"the data directory was not synced: {min(gone)}")
-            assert loss.is_posix_only
             return
         assert loss.damage == []
     pytest.fail("no name was lost")
@@ -231,7 +230,6 @@ def test_a_power_loss_tears_only_unsynced_data(volume: Volume, monkeypatch: pyte
     assert files["appended"] == "o" * 4096 + "n" * kept
     assert loss.lost_bytes == 4000 - kept
     assert loss.damage == [f"appended is torn: it kept {kept:,} unsynced bytes"]
-    assert loss.is_posix_only
 
 
 def test_a_file_that_keeps_none_of_its_unsynced_writes_is_named(
@@ -243,7 +241,7 @@ def test_a_file_that_keeps_none_of_its_unsynced_writes_is_named(
     with path.open("a") as file:
         file.write("unsynced")
     loss = volume.lose_power_tearing(1)
-    assert (loss.damage, loss.is_posix_only) == (["log lost its unsynced writes"], False)
+    assert loss.damage == ["log lost its unsynced writes"]
 
 
 @pytest.mark.parametrize("offset", [0, (1 << 20) - 50_000])
