@@ -2,7 +2,7 @@
 
     shrunk = shrink_finding(run, plan, store)
     shrunk.run.plan_path            # a TOML plan for `splitbrain run`
-    shrunk.counterexample.tried     # "It fails with 1 of its 12 faults, a kill of the leader, repeated: in 4 of 4 …"
+    shrunk.counterexample.tried     # "With 1 of its 12 faults (a kill of the leader), repeated, it fails in 4 of 4 …"
 
 `harness/shrink/` has the search.
 """

@@ -308,7 +308,7 @@ def describe_fault(fault: PlannedFault) -> str:
     'a kill of the leader and a follower'
     """
     kind = find_fault(fault.kind)
-    noun = f"a {kind.noun}" if kind.noun else f"the fault {fault.kind}"
+    noun = f"a {kind.noun}" if kind.noun else f"a {fault.kind} fault"
     nodes, _ = split_target(fault.target)
     target = _describe_target(nodes)
     if fault.target == SAME_NODE and fault.scenario:

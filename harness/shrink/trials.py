@@ -26,7 +26,7 @@ from splitbrain.harness.runs.execute import execute_in_scratch
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.harness.shrink.experiments import FEW_FAULTS, REAL, SIMULATED, Candidate, Experiments, TrialOutcome
-from splitbrain.harness.shrink.suspects import describe_fault, find_suspects, guess_causes
+from splitbrain.harness.shrink.suspects import Suspects, describe_fault, find_suspects, guess_causes
 from splitbrain.history import History
 from splitbrain.plan import Plan
 from splitbrain.verdicts.anomalies import list_anomalies
@@ -163,6 +163,7 @@ class Trials:
         self._now_ns = now_ns
         self._began_ns = now_ns()
         self._chosen: Candidate | None = None
+        self._is_complete = False
         self._confirmations: list[TrialOutcome] = []
         self._confirmations_begun = 0
 
@@ -192,6 +193,7 @@ class Trials:
                 return Trial(candidate, self.build_plan(candidate, seed))
             if any(count.running for count in experiments.counts.values()):
                 return None
+            self._is_complete = True
         self._chosen = best
         if best is None or self._confirmations_begun == (1 if self._is_simulated else CONFIRMING_RUNS):
             return None
@@ -263,45 +265,42 @@ class Trials:
                 return ("It was not rerun. It is still a violation.",)
             return (f"It did not reproduce in {format_count(self.runs, 'trial')}. It is still a violation.",)
         plan, failures, runs = result
-        if not best.faults:
-            subject = "It fails without any fault"
-        elif len(best.faults) > FEW_FAULTS:
-            subject = f"It fails with {len(best.faults)} of its {len(self.suspects)} faults"
-        else:
-            names = ", then ".join(map(describe_fault, best.faults))
-            subject = f"It fails with {len(best.faults)} of its {format_count(len(self.suspects), 'fault')}, {names}"
-        if plan.repeat_faults:
-            subject += ", repeated"
+        count = self.experiments.counts[best]
         rate = f"in {failures} of {format_count(runs, 'run')} of up to {plan.time_limit_s:g} s"
         if self._is_simulated and self._confirmations == ["same"]:
-            count = self.experiments.counts[best]
-            rate = f"always with the seed {plan.seed}, and with {count.failures} of {format_count(count.runs, 'seed')}"
-        sentences = [f"{subject}: {rate}."]
+            rate = f"with {count.failures} of {format_count(count.runs, 'seed')}, and always with this one"
+        if not best.faults:
+            return (f"Without any fault, it fails {rate}.",)
+
+        names = "" if len(best.faults) > FEW_FAULTS else f" ({', then '.join(map(describe_fault, best.faults))})"
+        repeated = "repeated" if plan.repeat_faults else "once"
+        subject = f"{len(best.faults)} of its {format_count(len(self.suspects), 'fault')}{names}, {repeated}"
+        sentences = [f"With {subject}, it fails {rate}."]
         if len(best.faults) <= FEW_FAULTS and (controls := list(self._describe_controls(best))):
-            sentences.append(f"Failures in trials of {best.length_s:g} s: {'; '.join(controls)}.")
+            sentences.append(f"Trials that failed: {count.failures}/{count.runs} as it is, {', '.join(controls)}.")
+        if not self._is_complete:
+            sentences.append("The search was cut short, so fewer faults may suffice.")
         return tuple(sentences)
 
     def _describe_controls(self, best: Candidate) -> Iterator[str]:
-        """Yield the counts of the best candidate, and of those that differ from it in one fault."""
+        """Yield the count of each candidate that was tried, and differs from the best one in one fault."""
         suspects = best.suspects
-        variants = []
+        kinds = [suspect.planned.kind for suspect in suspects]
         for index, suspect in enumerate(suspects):
-            name = _name_kind(suspect.planned.kind)
-            is_ambiguous = sum(other.planned.kind == suspect.planned.kind for other in suspects) > 1
-            name = f"fault {index + 1}" if is_ambiguous else f"the {name}"
-            before, after = suspects[:index], suspects[index + 1 :]
-            variants.append((f"without {name}", before + after))
+            kind = kinds[index]
+            name = f"fault {index + 1}" if kinds.count(kind) > 1 else f"the {_name_kind(kind)}"
+            replacements: dict[str, Suspects] = {f"without {name}": ()}
             for milder in suspect.list_milder():
-                if milder.planned.kind == suspect.planned.kind:
-                    variants.append((f"with {name} at any time", (*before, milder, *after)))
+                if milder.planned.kind == kind:
+                    replacements[f"without the trigger of {name}"] = (milder,)
                 else:
-                    variants.append((f"with a {_name_kind(milder.planned.kind)} for {name}", (*before, milder, *after)))
-        if variants:
-            variants.insert(0, ("with all", suspects) if len(suspects) > 1 else ("with it", suspects))
-        for label, variant in variants:
-            count = self.experiments.counts[self.experiments.build(variant, best.length_s)]
-            others = f" ({count.others} with another anomaly)" if count.others else ""
-            yield f"{count.failures}/{count.runs} {label}{others}" if count.runs else f"not tried {label}"
+                    replacements[f"with a {_name_kind(milder.planned.kind)} for {name}"] = (milder,)
+            for label, replacement in replacements.items():
+                control = (*suspects[:index], *replacement, *suspects[index + 1 :])
+                count = self.experiments.counts[self.experiments.build(control, best.length_s)]
+                if count.runs:
+                    others = f" ({count.others} showed another anomaly)" if count.others else ""
+                    yield f"{count.failures}/{count.runs} {label}{others}"
 
 
 def shrink_here(finished: FinishedRun, cpu_limit_s: float) -> tuple[Trials, FinishedRun | None]:

@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 import os
-import shlex
 from collections.abc import Mapping
 from itertools import groupby
 from pathlib import Path
 from typing import Any, Final
 from urllib.parse import quote
 
-from splitbrain.base import plugin_files
 from splitbrain.reports.counterexample import Counterexample
 from splitbrain.reports.html.picture import draw_counterexample
 from splitbrain.reports.html.shell import render_page
@@ -58,7 +56,7 @@ def _describe_run(
         "picture": draw_counterexample(counterexample) if counterexample else None,
         "link": _link(first.run, directory),
         "reduced_link": _link(first.reduced, directory),
-        "command": plugin_files.add_to_command(f"splitbrain replay {shlex.quote(first.reduced or first.run)}"),
+        "command": first.command,
     }
 
 

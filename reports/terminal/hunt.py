@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import shlex
 import textwrap
 from collections.abc import Iterable, Iterator
 from typing import Final
 
 from splitbrain.archive.store import Run
-from splitbrain.base import plugin_files
 from splitbrain.base.words import format_count, format_failovers
 from splitbrain.reports.counterexample import Counterexample
 from splitbrain.reports.terminal.console import make_console
@@ -50,7 +48,7 @@ def print_finding(report: HuntReport, run: Run, counterexample: Counterexample) 
     [first, *_], *other_groups = report.group_findings()
     found = f"found in run {first.run_number}, after {first.found_s:,.0f} s"
     lines = list(_wrap_all("hunt", ["; ".join(filter(None, (found, first.settings)))]))
-    lines.append(_format_reproduce_row(first))
+    lines.append(format_row("reproduce", first.command))
     for findings in other_groups:
         lines += _describe_run(findings, with_headline=True)
     if not report.ended_at_finding:
@@ -119,12 +117,7 @@ def _describe_run(findings: list[HuntFinding], *, with_headline: bool) -> Iterat
     yield from _wrap_all("found", [first.counterexample_headline, found] if with_headline else [found])
     yield from _wrap_all("faults", ["; ".join(filter(None, (first.means, first.settings)))])
     yield from _wrap_all("reruns", [" ".join(first.tried)])
-    yield _format_reproduce_row(first)
-
-
-def _format_reproduce_row(finding: HuntFinding) -> str:
-    command = f"splitbrain replay {shlex.quote(finding.reduced or finding.run)}"
-    return format_row("reproduce", plugin_files.add_to_command(command))
+    yield format_row("reproduce", first.command)
 
 
 def _wrap_all(label: str, sentences: Iterable[str]) -> Iterator[str]:

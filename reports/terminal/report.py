@@ -264,7 +264,7 @@ def _format_cause(counterexample: Counterexample, wrapper: _LineWrapper) -> list
     lines += wrapper.label_list("killed", counterexample.forced_kills, max_lines=2)
     if counterexample.why is not None:
         lines += wrapper.label("why", counterexample.why.text, max_lines=None)
-    lines += wrapper.label_list("tried", counterexample.tried, max_lines=2)
+    lines += wrapper.label_list("tried", counterexample.tried, max_lines=4)
     return lines
 
 

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import math
+import shlex
 from collections.abc import Iterable, Sequence
 from itertools import groupby
 from typing import Final, Literal
 
 import msgspec
 
+from splitbrain.base import plugin_files
 from splitbrain.base.words import format_count, format_failovers, format_number
 from splitbrain.verdicts.verdict import FAILED, are_enough_decided, name_finding
 
@@ -59,6 +61,12 @@ class HuntFinding(msgspec.Struct, frozen=True, kw_only=True):
     plan: str
     reduced: str = ""
     tried: tuple[str, ...] = ()
+
+    @property
+    def command(self) -> str:
+        """The command that reproduces it."""
+        words = ("run", self.plan) if self.reduced else ("replay", self.run)
+        return plugin_files.add_to_command(shlex.join(["splitbrain", *words]))
 
 
 class HuntCell(msgspec.Struct, kw_only=True):

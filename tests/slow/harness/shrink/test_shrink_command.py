@@ -54,7 +54,7 @@ def shrink(capsys, *words):
 def test_a_finding_becomes_a_short_plan_that_fails_until_the_bug_is_fixed(finding, capsys):
     printed = shrink(capsys, "--time-limit", "600")
     outcome, controls = printed["counterexample"]["tried"]
-    assert outcome.startswith("It fails with 1 of its 4 faults, a partition that isolates the leader, repeated: always")
+    assert outcome.startswith("With 1 of its 4 faults (a partition that isolates the leader), repeated, it fails with")
     assert "0/4 without the partition" in controls
     assert controls in finding.report_path.read_text()
 
