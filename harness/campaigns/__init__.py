@@ -8,5 +8,5 @@ Shared modules:
 - `options`: --jobs, --executor and --shard
 - `statistics`: how often runs fail, with confidence bounds
 
-The three campaigns: `nightly`, `hunt` and `shrinking`.
+The campaigns: `nightly`, `hunt`, `shrinking` and `reproducing`.
 """

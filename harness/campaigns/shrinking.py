@@ -2,7 +2,7 @@
 
     shrunk = shrink_finding(run, plan, store)
     shrunk.run.plan_path            # a TOML plan for `splitbrain run`
-    shrunk.counterexample.tried     # "With 1 of its 12 faults (a kill of the leader), repeated, it fails in 4 of 4 …"
+    shrunk.counterexample.tried     # "Reduced from 12 faults to 1: a kill of the leader. Repeated, that fails in …"
 
 `harness/shrink/` has the search.
 """
@@ -30,8 +30,10 @@ from splitbrain.harness.publishing.saving import write_reports
 from splitbrain.harness.runs.execute import scratch_directory
 from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.harness.shrink.experiments import Candidate, TrialOutcome
+from splitbrain.harness.shrink.finding import Wanted
 from splitbrain.harness.shrink.regression import format_plan
-from splitbrain.harness.shrink.trials import Trial, Trials, Wanted
+from splitbrain.harness.shrink.summary import describe_trials
+from splitbrain.harness.shrink.trials import Trial, Trials
 from splitbrain.history.reader import read_history
 from splitbrain.plan import Plan
 from splitbrain.plan.plan import read_plan
@@ -87,13 +89,13 @@ def shrink_finding(
         StoreError: The shrunk run cannot be written.
     """
     default_s = SIMULATED_LIMIT_S if test.environment.is_simulated else REAL_LIMIT_S
-    campaign = _TrialCampaign(open_trials(run, test, time_limit_s or default_s, anomaly), test)
+    campaign = _TrialCampaign(open_trials(run, test, time_limit_s or default_s, anomaly))
     with scratch_directory(in_memory=False) as scratch:
         with open_workers(jobs or choose_jobs(test, executor), executor, [test.plan]) as workers:
             campaign_result = run_campaign(campaign, workers, scratch)
         if campaign_result.error is not None:
             campaign.last_error = str(campaign_result.error)
-        shrunk = _store_result(run, campaign, test, store)
+        shrunk = _store_result(run, campaign, store)
     return replace(shrunk, trials=campaign.trials.runs, is_interrupted=campaign_result.is_interrupted)
 
 
@@ -149,11 +151,10 @@ class _TrialCampaign(Campaign):
     leaves_manifest = False
     summary_directory = "trials"
 
-    def __init__(self, trials: Trials, test: Test) -> None:
+    def __init__(self, trials: Trials) -> None:
         self.trials = trials
         self.failing: dict[Candidate | None, Run] = {}
         self.last_error = ""
-        self._test = test
 
     def is_late(self, *, has_workers: bool = True) -> bool:
         return self.trials.time_left_s <= 0
@@ -164,8 +165,8 @@ class _TrialCampaign(Campaign):
             return None
         return _TrialRun(
             name="shrinking",
-            plan=prepare_test(trial.plan, base_image=self._test.base_image).plan,
-            base_image=self._test.base_image,
+            plan=prepare_test(trial.plan, base_image=self.trials.test.base_image).plan,
+            base_image=self.trials.test.base_image,
             trial=trial,
             wanted=self.trials.wanted,
             keeps_failure=trial.is_confirmation or trial.candidate not in self.trials.failed,
@@ -176,7 +177,8 @@ class _TrialCampaign(Campaign):
         state = "it has not reproduced yet"
         if trials.best is not None:
             state = f"it fails with {len(trials.best.faults)} of {format_count(len(trials.suspects), 'fault')}"
-        return f"shrinking: {format_count(trials.runs, 'trial')}; {state}"
+        step = "confirming" if trials.confirmation.begun else "shrinking"
+        return f"{step}: {format_count(trials.runs, 'trial')}; {state}"
 
     def wants_run(self, planned_run: _TrialRun, result: WorkerResult[TrialOutcome]) -> bool:
         trial = planned_run.trial
@@ -191,20 +193,22 @@ class _TrialCampaign(Campaign):
         self.trials.add(trial, outcome)
 
 
-def _store_result(finding: Run, campaign: _TrialCampaign, test: Test, store: Path) -> ShrunkFinding:
+def _store_result(finding: Run, campaign: _TrialCampaign, store: Path) -> ShrunkFinding:
     """Copy a failing run of the resulting plan into the store. Both it and the finding say what was tried."""
     trials = campaign.trials
-    sentences = trials.describe()
+    sentences = describe_trials(trials)
     if campaign.last_error:
         sentences += (f"The last trial was not checked: {campaign.last_error}",)
-    result = trials.find_result()
-    if result is None:
-        return _annotate(finding, finding, sentences)
-    with suppress(StoreError):  # the finding may be in another user's directory
-        _annotate(finding, finding, sentences)
-    run = _copy_run(campaign.failing[trials.best], store)
     comments = [f"A regression test for {trials.wanted.name}, written by `splitbrain shrink`.", *sentences]
-    run.write(SHRUNK_PLAN_FILE, format_plan(result.plan, test, comments).encode())
+    if trials.best is None:
+        if trials.runs and trials.test.environment.is_simulated:  # its seed reproduces it
+            plan = msgspec.structs.replace(trials.test.plan, stop_on_violation=trials.stops_early)
+            finding.write(SHRUNK_PLAN_FILE, format_plan(plan, trials.test, comments).encode())
+        return _annotate(finding, finding, sentences)
+    run = _copy_run(campaign.failing[trials.best], store)
+    run.write(SHRUNK_PLAN_FILE, format_plan(trials.build_final_plan(trials.best), trials.test, comments).encode())
+    with suppress(StoreError):  # the finding may be in another user's directory
+        _annotate(finding, finding, (*sentences, f"The shrunk plan is {run.plan_path}."))
     return _annotate(run, finding, sentences)
 
 

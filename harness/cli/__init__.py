@@ -30,7 +30,7 @@ GROUPS: Final = {
     "understand": {
         "show": "show a run in the terminal viewer, as an HTML report, or as text",
         "replay": "reproduce a simulated run, or a finding on a real cluster",
-        "shrink": "minimize a failing run and write a regression test",
+        "shrink": "reduce a failing run to a short regression test",
         "runs": "list and summarize stored runs, and mark known findings",
     },
     "set up": {

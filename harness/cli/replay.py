@@ -31,7 +31,7 @@ def build_parser() -> Parser:
     parser = Parser(
         prog="splitbrain replay",
         description="Rerun a simulated run and verify that it is identical. On a real cluster, rerun a violation"
-        " until its finding shows again. Every second run repeats only the faults that came just before it.",
+        " until its finding shows again. Some runs repeat only a few of the faults before it.",
         epilog=_EXAMPLES,
     )
     parser.add_argument(

@@ -59,7 +59,7 @@ def render_run_report(run: Run, result: Result, counterexample: Counterexample, 
         levels=check_levels(result, stored.sources.history),
         logs=stored.read_log_lines(decisive_ns),
         messages=_read_messages(run, stored, decisive_ns),
-        commands=tuple(_suggest_commands(run, result, is_shrunk=bool(counterexample.tried))),
+        commands=tuple(_suggest_commands(run, result)),
         versions=tuple(_describe_versions(run)),
         wall_ns=wall_ns,
     )
@@ -157,7 +157,7 @@ def _list_checkers_of_levels() -> dict[str, Checker]:
     return {checker.info.checked[0]: checker for checker in checkers}
 
 
-def _suggest_commands(run: Run, result: Result, *, is_shrunk: bool) -> Iterator[tuple[str, str]]:
+def _suggest_commands(run: Run, result: Result) -> Iterator[tuple[str, str]]:
     """Yield the suggested next commands as (label, command)."""
     directory = run.destination or run.path
     if directory.is_relative_to(Path.cwd()):
@@ -172,7 +172,7 @@ def _suggest_commands(run: Run, result: Result, *, is_shrunk: bool) -> Iterator[
         yield "Rerun it until the finding shows", replay_command
     if result.repeat:
         yield "The same run", plugin_files.add_to_command(add_directory(result.repeat, directory))
-    if result.outcome == "violation" and not is_shrunk:
+    if result.outcome == "violation" and not run.is_shrunk:
         yield "Shrink it and write a regression test", plugin_files.add_to_command(f"splitbrain shrink {path}")
     if _is_simulated(result):
         yield "Replay it", replay_command

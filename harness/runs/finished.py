@@ -92,7 +92,7 @@ class FinishedRun:
     def assert_no_violation(self) -> None:
         """Raise AssertionError if the run violated a guarantee or did not reach its end. It may be untested.
 
-        This is for a shrunk plan, which has too few operations to be valid. Any other test wants `assert_valid`.
+        This is for a shrunk plan, which may do too little to be valid. Any other test wants `assert_valid`.
         """
         __tracebackhide__ = True
         self._assert_outcome_in("valid", "untested", "inconclusive")

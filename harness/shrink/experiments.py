@@ -25,14 +25,15 @@ from splitbrain.plan.script import PlannedFault
 TrialOutcome = Literal["same", "other", "none", "unknown"]
 """Whether a run showed the same anomaly, only another one, or none. "unknown": it could not be executed or checked."""
 FEW_FAULTS: Final = 4
-"""While the best candidate has more, the guesses continue, and it is not confirmed."""
+"""While the best candidate has more, the guesses continue."""
 LENGTH_S_MAX: Final = 60.0
 """No trial is longer, unless the failing run was."""
 TAIL_S: Final = 1.5
 """How long clients work after the faults, at least."""
 GUESS_RUNS: Final = 2
 """After this many trials, a guess is tried for twice as long."""
-CONFIRMING_FAILURES: Final = 3
+FAILURES_ENOUGH: Final = 3
+"""The best candidate needs no more trials once it has failed this often."""
 RUNS_MIN: Final = 4
 """The fewest trials before a reduction is given up, or a candidate counts as rare."""
 EXPECTED_FAILURES: Final = 3
@@ -77,17 +78,27 @@ class TrialCount:
         runs: How many were checked.
         failures: How many of them showed the anomaly.
         others: How many showed only another one.
+        unchecked: How many could not be executed or checked.
         running: How many are in progress.
     """
 
     runs: int = 0
     failures: int = 0
     others: int = 0
+    unchecked: int = 0
     running: int = 0
 
     @property
     def begun(self) -> int:
-        return self.runs + self.running
+        return self.runs + self.unchecked + self.running
+
+    def add(self, outcome: TrialOutcome) -> None:
+        """Count the result of a running trial."""
+        self.running -= 1
+        self.unchecked += outcome == "unknown"
+        self.runs += outcome != "unknown"
+        self.failures += outcome == "same"
+        self.others += outcome == "other"
 
 
 class Experiments:
@@ -152,15 +163,8 @@ class Experiments:
 
     def add(self, candidate: Candidate, outcome: TrialOutcome) -> None:
         """Count the result of a trial that has begun."""
-        count = self.counts[candidate]
-        count.running -= 1
-        if outcome == "unknown":
-            self._consecutive_unknown += 1
-            return
-        self._consecutive_unknown = 0
-        count.runs += 1
-        count.failures += outcome == "same"
-        count.others += outcome == "other"
+        self.counts[candidate].add(outcome)
+        self._consecutive_unknown = self._consecutive_unknown + 1 if outcome == "unknown" else 0
 
     def _is_rare(self, candidate: Candidate) -> bool:
         count = self.counts[candidate]
@@ -177,7 +181,7 @@ class Experiments:
         return due
 
     def _list_around(self, best: Candidate) -> list[Candidate]:
-        """List the best candidate and its reductions, as far as they need more trials."""
+        """List the best candidate and its reductions that need more trials."""
         best_count = self.counts[best]
         runs = math.ceil(EXPECTED_FAILURES * best_count.runs / best_count.failures)
         runs = min(max(runs, RUNS_MIN), self._limits.runs_max)
@@ -185,7 +189,7 @@ class Experiments:
         for candidate in dict.fromkeys(map(self._lengthen_if_rare, [best, *self._list_reductions(best)])):
             count = self.counts[candidate]
             if candidate == best:
-                is_due = count.failures < CONFIRMING_FAILURES and count.begun < self._limits.runs_max
+                is_due = count.failures < FAILURES_ENOUGH and count.begun < self._limits.runs_max
             else:
                 is_due = not count.failures and count.begun < runs
             if is_due:

@@ -8,9 +8,9 @@ Limitations: a fault keeps its target if the roles of its nodes are unknown.
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Container, Sequence
 from dataclasses import dataclass
-from dataclasses import replace as replace_fields
 from typing import Final
 
 from msgspec.structs import replace
@@ -66,7 +66,7 @@ class Suspect:
         if fault.after is not None:
             target = "one" if fault.target == SAME_NODE else fault.target
             milder.append(replace(fault, after=None, at_s=self.start_s, target=target))
-        return [replace_fields(self, planned=planned) for planned in milder]
+        return [dataclasses.replace(self, planned=planned) for planned in milder]
 
 
 Suspects = tuple[Suspect, ...]
@@ -168,7 +168,8 @@ def _find_end_s(faults: Sequence[Suspect]) -> float:
 def close_gaps(suspects: Suspects) -> Suspects:
     """Move faults earlier, so that no more than PAUSE_S_MAX passes between two bursts, and before the first.
 
-    Within a scenario, the time of an omitted fault stays. Or a fault that only let the log grow would seem necessary.
+    Within a scenario, the time of an omitted fault stays. Otherwise, a fault that only gave the log time to grow
+    would seem necessary.
     """
     moved = []
     shift_s = 0.0
@@ -176,15 +177,15 @@ def close_gaps(suspects: Suspects) -> Suspects:
     for suspect in suspects:
         shift_s += max(0.0, suspect.start_s - suspect.offset_s - end_s - PAUSE_S_MAX)
         end_s = max(end_s, suspect.stop_s)
-        moved.append(replace_fields(suspect, start_s=suspect.start_s - shift_s, stop_s=suspect.stop_s - shift_s))
+        moved.append(dataclasses.replace(suspect, start_s=suspect.start_s - shift_s, stop_s=suspect.stop_s - shift_s))
     return tuple(moved)
 
 
 def build_sequence(suspects: Suspects, nodes: Sequence[str]) -> tuple[PlannedFault, ...]:
     """Return a plan's list of only these faults, without the idle time between them."""
     moved = close_gaps(suspects)
-    # Timed faults become scenarios too, since those wait until the cluster serves. Beside other scenarios they cannot,
-    # because they may overlap several.
+    # Timed faults become scenarios, since those wait until the cluster serves. If there are scenarios already, they
+    # stay timed, because one may overlap several.
     may_join = not any(suspect.planned.scenario for suspect in moved)
     targeted = dict(zip(moved, target_by_roles(suspects, nodes), strict=True))
     faults = []

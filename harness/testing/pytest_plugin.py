@@ -361,14 +361,14 @@ def _shrink(finished: FinishedRun) -> list[str]:
     from splitbrain.harness.publishing.counterexamples import build_counterexample_within
     from splitbrain.harness.runs.cpu_limit import discard_quietly
     from splitbrain.harness.shrink.regression import format_plan
+    from splitbrain.harness.shrink.summary import describe_trials
     from splitbrain.harness.shrink.trials import shrink_here
 
     with discard_quietly():
         trials, small = shrink_here(finished, SHRINK_BUDGET_S)
-    lines = [f"shrunk   {sentence}" for sentence in trials.describe()]
-    result = trials.find_result()
-    if small is None or result is None:
+    lines = [f"shrunk   {sentence}" for sentence in describe_trials(trials)]
+    if small is None or trials.best is None:
         return lines
     steps = build_counterexample_within(None, small.result, small.history).moments
     lines += ["", *(f"{(step.time_ns or 0) / 1e9:8.3f} s  {step.text}" for step in steps)]
-    return [*lines, "", format_plan(result.plan, finished.test)]
+    return [*lines, "", format_plan(trials.build_final_plan(trials.best), finished.test)]

@@ -17,6 +17,7 @@ from splitbrain.history.op import Version, process_name
 from splitbrain.history.operations import FAIL, NEVER
 from splitbrain.history.outcomes import NO_RESPONSE
 from splitbrain.history.scans import SCANS
+from splitbrain.history.validate import is_pair
 from splitbrain.reports.counterexample.delivery import describe_operation, describe_revision
 from splitbrain.reports.rows import read_status
 from splitbrain.reports.text import (
@@ -94,6 +95,13 @@ class ClientCall(msgspec.Struct, frozen=True):
     def response_ns(self) -> int:
         """When it completed; without a response, when it was sent."""
         return self.stop_ns or self.start_ns or 0
+
+    @property
+    def observed(self) -> Any:
+        """The value that a read returned, or that a successful cas replaced; None for any other operation."""
+        if self.f == "cas" and self.status == "ok" and is_pair(self.argument):
+            return self.argument[0]
+        return self.result if self.f in ("read", "get") else None
 
     @property
     def is_read(self) -> bool:

@@ -1,6 +1,6 @@
 """Selects the faults and leader changes that a counterexample shows with its operations.
 
-There is one rule. The context reaches from the last evidence that all was well to the operation that shows the damage.
+The context runs from the last evidence that all was well to the operation that shows the damage.
 It also has every fault that was active during an operation of the example. It says what happened meanwhile, and not
 what caused the anomaly: only experiments can show that.
 
@@ -58,8 +58,8 @@ def find_context(
     """Return the context of an example; None if its operations have no times."""
     if any(call.start_ns is None for call in example.shown_calls):
         return None
-    failed_sources = [call for call in example.sources if call.status == "fail"]
-    first = example.last_seen or example.missed or min([*example.calls, *failed_sources], key=lambda call: call.index)
+    # The steps read as one timeline, so no fault between two of them is left out, unless a later one shows no damage.
+    first = example.last_seen or example.shown_calls[0]
     start_ns = first.start_ns or 0
     if not example.is_loss:
         start_ns = min(start_ns, _find_up_to_date_ns(operations, example.decisive, first.index))

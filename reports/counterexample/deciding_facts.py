@@ -25,7 +25,9 @@ def list_deciding_facts(
     numbers = {step.operation: step.number for step in steps}
     decisive = example.decisive
     changes = [call for call in example.shown_calls if not call.is_read]
-    sources = [call for call in changes if decisive.is_read and written_value(call) == decisive.result]
+    found = decisive.result if decisive.is_read else decisive.observed
+    is_observing = decisive.is_read or found is not None
+    sources = [call for call in changes if is_observing and call is not decisive and written_value(call) == found]
 
     swaps = [call for call in sources if call.f == "cas" and call.status != "fail" and is_pair(call.argument)]
     writes = [call for call in changes if call.f in ("write", "put", "cas") and call.status == "ok"]

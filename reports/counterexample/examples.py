@@ -36,7 +36,6 @@ CALLS_MAX: Final = 5
 MissingSince = Callable[[ClientCall], int | None]
 """Returns the time in nanoseconds from which reads may miss a write; None to ignore the write."""
 _ONLY_OBSERVED: Final = OBSERVATIONS | {AUDITING, LEADER_SEEN}
-_PLAIN_FUNCTIONS: Final = frozenset({"read", "write", "append", "add", "txn"})
 
 
 @dataclass(frozen=True, kw_only=True)

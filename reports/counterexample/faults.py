@@ -79,15 +79,20 @@ def describe_fault_start(fault: FaultEvidence, *, has_shards: bool = False) -> s
 
 
 def count_by_type(faults: Iterable[FaultEvidence]) -> list[str]:
-    """Return a phrase for each fault type, such as "3 kills on n1 and n2"."""
+    """Return a phrase for each fault type, such as "3 kills on n1 and n2", with the last of its crash points."""
     by_kind: dict[str, list[FaultEvidence]] = {}
     for fault in faults:
         by_kind.setdefault(fault.kind, []).append(fault)
     phrases = []
     for same_kind in by_kind.values():
         nodes = sorted({node for fault in same_kind for node in fault.nodes})
-        count = format_fault_counts(same_kind)
-        phrases.append(f"{count} on {_join_nodes(nodes)}" if nodes else count)
+        phrase = format_fault_counts(same_kind)
+        if nodes:
+            phrase += f" on {_join_nodes(nodes)}"
+        if crash_points := [fault.crash_point for fault in same_kind if fault.crash_point]:
+            which = " " if len(same_kind) == 1 else ", one of them "
+            phrase += f"{which}{sanitize(crash_points[-1], limit=120)}"
+        phrases.append(phrase)
     return phrases
 
 

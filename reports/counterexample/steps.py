@@ -43,7 +43,7 @@ STEPS_MAX: Final = 9
 """The pictures have room for one digit."""
 CONTEXT_STEPS_MAX: Final = 5
 SHORT_STEPS_MAX: Final = 6
-"""The end of a fault gets its own step only while the counterexample has no more than these."""
+"""The end of a fault gets its own step only while the counterexample has at most this many."""
 _GROUP_PHRASES: Final = {  # the noun for one event of a form, and the word before its nodes
     "election": ("leader change", "to"),
     "deletion": ("log truncation", "on"),
@@ -51,7 +51,7 @@ _GROUP_PHRASES: Final = {  # the noun for one event of a form, and the word befo
     "restart": ("restart", "of"),
     "upgrade": ("upgrade", "of"),
 }
-_WRITES: Final = frozenset({"write", "cas", "append", "add"})
+_WRITES: Final = frozenset({"write", "cas", "put", "append", "add"})
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -139,7 +139,7 @@ class StepBuilder:
                 yield _draft_upgrade(row)
         responders = {call.node for call in self.example.calls}
         for event in self.events:
-            if not context.includes(event.time_ns):
+            if event.is_inferred or not context.includes(event.time_ns):  # a leader that was guessed is not a fact
                 continue
             if event.kind == "elected":
                 yield self._draft_election(event)
@@ -154,8 +154,14 @@ class StepBuilder:
 
     def _was_restarted_by_us(self, start: LogEvent) -> bool:
         row = self.nodes.get(start.node)
-        faults = () if row is None else row.troubles
-        return any(fault.family == "crash" and fault.start_ns <= start.time_ns for fault in faults)
+        crashes = [] if row is None else [fault for fault in row.troubles if fault.family == "crash"]
+        starts_ns = [event.time_ns for event in self.events if event.kind == "up" and event.node == start.node]
+        previous_ns = max((time_ns for time_ns in starts_ns if time_ns < start.time_ns), default=-math.inf)
+        # A crash explains the first start after it, and any start while it lasts, as in a crash loop.
+        return any(
+            crash.start_ns <= start.time_ns and (previous_ns < crash.start_ns or start.time_ns <= (crash.stop_ns or 0))
+            for crash in crashes
+        )
 
     # ── grouping ─────────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -299,19 +305,18 @@ class StepBuilder:
         draft = replace(draft, stands_alone=self._led_during_example(election))
         if old_leader is None:
             return draft
-        aftermath = "" if election.is_inferred else self._describe_old_leader(old_leader, election)
+        aftermath = self._describe_old_leader(old_leader, election)
         return replace(draft, text=draft.text + aftermath, nodes=(election.node, old_leader.node))
 
     def _led_during_example(self, election: LogEvent) -> bool:
         """Whether this was the latest election when one of the operations completed."""
-        later_ns = [other.time_ns for other in self._elections if other.time_ns > election.time_ns]
+        same_shard = [other for other in self._elections if other.shard == election.shard]
+        later_ns = [other.time_ns for other in same_shard if other.time_ns > election.time_ns]
         until_ns = min(later_ns, default=math.inf)
         return any(election.time_ns <= call.response_ns < until_ns for call in self.example.calls)
 
     def _describe_election(self, election: LogEvent, old_leader: NodeRow | None) -> str:
         winner = election.node
-        if election.is_inferred:
-            return f"{winner} is probably the leader now."
         if election.shard:
             predecessor = self._find_predecessor(election)
             return f"{winner} takes over {f'the shard of {predecessor}' if predecessor else 'a shard'}."

@@ -5,7 +5,7 @@ T1 appends 1 to x, T2 appends 2 to x         the read that shows their order: p3
 T1 writes 2 to x, T2 reads x: 1              the write of 1, which came first
 a get that nothing explains                  the last change of its key that had finished, and a read that settles
                                              whether another change came after it
-a read of an older value                     the write or the cas that left this value
+a read of an older value, or a cas from it   the write or the cas that left this value
 a read of what a failed change wrote         that change, with its error
 a list that has an element twice             the append of that element
 a change without a response                   the read that shows that it happened
@@ -63,18 +63,18 @@ def _find_repeated_append(operations: Operations, example: AnomalyExample) -> Cl
 
 
 def _find_sources(operations: Operations, example: AnomalyExample) -> Iterator[ClientCall]:
-    """Yield the changes that wrote what the example's reads returned, the most important first.
+    """Yield the changes that wrote the values that the example's reads and swaps found, the most important first.
 
     The only source of the decisive read always matters. Any other does if it overlaps a change of the example.
     """
     changes = [call for call in example.calls if not call.is_read]
     for read in sorted(example.calls, key=lambda call: call is not example.decisive):
-        if read.f not in ("read", "get") or read.result is None:
+        if read.observed is None:
             continue
         rows = np.flatnonzero((operations.key == operations.key[read.row]) & (operations.invoke < read.response))
         if len(rows) > ROWS_MAX:
             continue
-        writes = _list_writes_of(read.result, operations, rows.tolist())
+        writes = _list_writes_of(read.observed, operations, rows.tolist())
         sources = [call for call in writes if call.status != "fail"]
         is_decisive = read is example.decisive
         if is_decisive and not any(call.status == "fail" for call in changes):

@@ -37,6 +37,7 @@ from splitbrain.reports.counterexample.structure import (
 )
 from splitbrain.reports.counterexample.supporting_operations import add_supporting_operations
 from splitbrain.reports.counterexample.symptoms import regroup
+from splitbrain.reports.summary import format_fault_counts
 from splitbrain.reports.text import (
     LABEL_LIMIT,
     PARAGRAPH_LIMIT,
@@ -215,6 +216,7 @@ def _describe_without_example(
         summary += f" {NEEDS_NO_FAULT}"
     elif context.start_ns and context.faults:
         phrases = "; ".join(count_by_type(context.faults))
+        summary = summary if summary.endswith(".") else f"{summary}."  # it may end with a line of a log
         summary += f" Faults from {format_time(context.start_ns)} until then: {phrases}."
     return replace(counterexample, summary=summary, context_ns=(context.start_ns, context.end_ns))
 
@@ -281,7 +283,12 @@ def _count_earlier_faults(context: Context, result: Result) -> str:
     earlier = [fault for fault in result.faults if fault.start_ns < context.start_ns and fault not in context.faults]
     if not earlier:
         return ""
-    return f"Not shown: {format_count(len(earlier), 'earlier fault')}, which may matter too."
+    text = f"Not shown: {format_count(len(earlier), 'earlier fault')}, which may matter too."
+    # Unlike a partition or a pause, these change what a server has stored or remembers.
+    if lasting := [fault for fault in earlier if fault.facts.crashes or fault.facts.damage != "none"]:
+        when = "at" if len(lasting) == 1 else "the last at"
+        text += f" That includes {format_fault_counts(lasting)}, {when} {format_time(lasting[-1].start_ns)}."
+    return text
 
 
 def _mark_ambiguous_time(step: Step) -> Step:

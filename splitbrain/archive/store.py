@@ -107,7 +107,7 @@ class Run:
 
     @property
     def is_shrunk(self) -> bool:
-        """Whether `splitbrain shrink` made it."""
+        """Whether `splitbrain shrink` has written its plan."""
         return (self.path / SHRUNK_PLAN_FILE).is_file()
 
     @property

@@ -6,8 +6,8 @@ different timing, it shows in most.
 
 from __future__ import annotations
 
-import math
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from itertools import count, islice
 from typing import Final
 
 from msgspec.structs import replace
@@ -20,7 +20,7 @@ from splitbrain.randomness.streams import Random, Streams
 DURATION_FACTORS: Final = (0.5, 2.0)
 DELAY_FACTORS: Final = (0.25, 2.0)
 """In a repetition, each duration, and each delay within a scenario, is multiplied by a random factor in its range."""
-PERIOD_S_MIN: Final = 0.25
+PERIOD_S_MIN: Final = 0.1
 
 
 def repeat_faults(faults: Sequence[PlannedFault], time_limit_s: float, seed: int) -> tuple[PlannedFault, ...]:
@@ -30,35 +30,46 @@ def repeat_faults(faults: Sequence[PlannedFault], time_limit_s: float, seed: int
     healed happens once.
 
     >>> kill = PlannedFault(kind="kill", at_s=1.0, duration_s=0.5)
-    >>> [fault.at_s for fault in repeat_faults([kill], time_limit_s=5, seed=1)]
-    [1.0, 2.5, 4.0]
+    >>> [fault.at_s for fault in repeat_faults([kill], time_limit_s=3, seed=1)]
+    [1.0, 2.5]
     """
     random = Streams(seed).stream("repetitions")
     in_scenarios = [fault for fault in faults if fault.scenario]
     timed = [fault for fault in faults if not fault.scenario and fault.duration_s is not None]
-    repeated = list(faults)
+    return (
+        *faults,
+        *islice(_repeat_scenarios(in_scenarios, time_limit_s, random), FAULTS_MAX),
+        *islice(_repeat_timed(timed, time_limit_s, random), FAULTS_MAX),
+    )
 
-    shortest_s = sum(fault.at_s for fault in in_scenarios if fault is in_scenarios[0] or fault.cue != "started")
-    shortest_s += max((fault.duration_s or 0.0 for fault in in_scenarios), default=0.0)
-    for number in range(1, _count_repetitions(in_scenarios, shortest_s * min(DELAY_FACTORS), time_limit_s)):
-        for fault in in_scenarios:
+
+def _repeat_scenarios(faults: Sequence[PlannedFault], time_limit_s: float, random: Random) -> Iterator[PlannedFault]:
+    shortest_s = 0.0  # of the repetitions so far, if the system never keeps them waiting
+    for number in count(2):
+        if not faults or shortest_s >= time_limit_s:
+            return
+        varied = []
+        for fault in faults:
             at_s = _vary(fault.at_s, DELAY_FACTORS, random)
             duration_s = _vary(fault.duration_s, DURATION_FACTORS, random)
-            repeated.append(replace(fault, at_s=at_s, duration_s=duration_s, scenario=f"{fault.scenario}#{number + 1}"))
-
-    period_s = max([PERIOD_S_MIN, *(fault.at_s + (fault.duration_s or 0.0) for fault in timed)])
-    for number in range(1, _count_repetitions(timed, period_s, time_limit_s)):
-        for fault in timed:
-            at_s = round(fault.at_s + number * period_s, 3)
-            if at_s < time_limit_s:
-                repeated.append(replace(fault, at_s=at_s, duration_s=_vary(fault.duration_s, DURATION_FACTORS, random)))
-    return tuple(repeated)
+            varied.append(replace(fault, at_s=at_s, duration_s=duration_s, scenario=f"{fault.scenario}#{number}"))
+        yield from varied
+        shortest_s += _find_length_s(varied)
 
 
-def _count_repetitions(faults: Sequence[PlannedFault], period_s: float, time_limit_s: float) -> int:
-    if not faults:
-        return 0
-    return min(math.ceil(time_limit_s / max(PERIOD_S_MIN, period_s)), FAULTS_MAX // len(faults))
+def _repeat_timed(faults: Sequence[PlannedFault], time_limit_s: float, random: Random) -> Iterator[PlannedFault]:
+    start_s = _find_length_s(faults)
+    while faults and start_s < time_limit_s:
+        varied = [replace(fault, duration_s=_vary(fault.duration_s, DURATION_FACTORS, random)) for fault in faults]
+        for fault in varied:
+            if start_s + fault.at_s < time_limit_s:
+                yield replace(fault, at_s=round(start_s + fault.at_s, 3))
+        start_s += _find_length_s(varied)
+
+
+def _find_length_s(faults: Sequence[PlannedFault]) -> float:
+    """Return how long one pass takes at least."""
+    return max([PERIOD_S_MIN, *(fault.at_s + (fault.duration_s or 0.0) for fault in faults)])
 
 
 def _vary(seconds: float | None, factors: tuple[float, float], random: Random) -> float:

@@ -138,7 +138,29 @@ def test_a_lost_write_shows_the_clock_skew_and_the_failover_but_not_a_torn_file_
         READ,
     ]
     assert counterexample.context_ns == (14_000 * MS, 20_010 * MS)
-    assert counterexample.explanation == "Not shown: 1 earlier fault, which may matter too."
+    assert counterexample.explanation == (
+        "Not shown: 1 earlier fault, which may matter too. That includes 1 power loss, at 1.00 s."
+    )
+
+
+def test_a_fault_between_two_steps_is_shown_even_if_the_first_is_only_the_source_of_a_value() -> None:
+    history = record([write(100, 1), write(2000, 2), read(2020, 1)])
+    assert "n3 is killed." in counterexample_steps(history, [kill("n3", 500, 600)])
+
+
+def test_a_group_of_kills_names_its_crash_point() -> None:
+    kills = [kill("n1", start_ms, start_ms + 10) for start_ms in range(200, 800, 100)]
+    kills[3] = msgspec.structs.replace(kills[3], crash_point="just after `log` is truncated")
+    assert counterexample_steps(record(MISSED), kills)[1].endswith(
+        "6 kills on n1, one of them just after `log` is truncated."
+    )
+
+
+def test_a_cas_is_shown_with_the_concurrent_cas_that_wrote_what_it_found() -> None:
+    swaps = [Succeeded(205, 230, "cas", [1, 3], [1, 3]), Succeeded(900, 910, "cas", [3, 4], [3, 4])]
+    counterexample = build(record([write(100, 1), write(200, 2), read(212, 2), *swaps]))
+    assert any("1→3" in step.text for step in counterexample.moments)
+    assert "nothing wrote 3" not in counterexample.summary
 
 
 @pytest.mark.parametrize("write_ms", [1500, 2010])
@@ -362,7 +384,7 @@ def test_a_foreign_server_shows_its_election_its_rollback_and_its_restart() -> N
     assert shown == [WRITE, "n2 is elected.", "n1 rolls its log back.", "n2 starts again.", READ]
 
 
-def test_a_leader_that_was_only_inferred_is_called_probable() -> None:
+def test_a_leader_that_was_only_inferred_is_not_a_step() -> None:
     seen = [
         Op(
             index=0,
@@ -374,11 +396,7 @@ def test_a_leader_that_was_only_inferred_is_called_probable() -> None:
         )
         for time_ms, node in ((20, "n1"), (300, "n2"))
     ]
-    assert counterexample_steps(record(MISSED), events=find_seen_leaders(seen)) == [
-        WRITE,
-        "n2 is probably the leader now.",
-        READ,
-    ]
+    assert counterexample_steps(record(MISSED), events=find_seen_leaders(seen)) == [WRITE, READ]
 
 
 @pytest.mark.parametrize("stamp", [1_700_000_001.5, 1_700_000_001_500, "2023-11-14T22:13:21.500Z"])

@@ -13,6 +13,7 @@ from splitbrain.harness.campaigns.reproducing import list_plans
 from splitbrain.harness.cli import main
 from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.preparation import prepare_test
+from splitbrain.harness.shrink.experiments import SIMULATED
 
 PLAN = """
 seed = 1
@@ -54,7 +55,7 @@ def shrink(capsys, *words):
 def test_a_finding_becomes_a_short_plan_that_fails_until_the_bug_is_fixed(finding, capsys):
     printed = shrink(capsys, "--time-limit", "600")
     outcome, controls = printed["counterexample"]["tried"]
-    assert outcome.startswith("With 1 of its 4 faults (a partition that isolates the leader), repeated, it fails with")
+    assert outcome.startswith("Reduced from 4 faults to 1: a partition that isolates the leader. Repeated, that fails")
     assert "0/4 without the partition" in controls
     assert controls in finding.report_path.read_text()
 
@@ -77,7 +78,19 @@ def test_a_plan_file_for_the_simulation_is_run_and_shrunk(plan_file, capsys):
 def test_a_finding_that_has_no_time_to_reproduce_is_still_a_finding(finding, capsys):
     printed = shrink(capsys, "--time-limit", "0.001")
     assert (printed["run"], printed["outcome"], printed["trials"]) == (str(finding.path), "violation", 0)
-    assert printed["counterexample"]["tried"] == ["It was not rerun. It is still a violation."]
+    assert printed["counterexample"]["tried"] == [
+        "It was not shrunk, because no trial finished. A longer --time-limit may help."
+    ]
+
+
+def test_a_simulated_finding_that_no_trial_reproduces_keeps_its_plan_as_the_test(finding, capsys, monkeypatch):
+    monkeypatch.setattr("splitbrain.harness.shrink.trials.guess_causes", lambda *_: [()])
+    monkeypatch.setattr("splitbrain.harness.shrink.experiments.LENGTH_S_MAX", 0.0)
+    monkeypatch.setattr("splitbrain.harness.shrink.trials.SIMULATED", SIMULATED._replace(runs_max=1))
+    printed = shrink(capsys, "--time-limit", "600")
+    assert printed["counterexample"]["tried"][0].startswith("No smaller plan failed in")
+    assert printed["plan_file"] == str(finding.path / "shrunk.toml")
+    assert main(["run", printed["plan_file"]]) == 1
 
 
 def test_replay_alternates_between_the_plan_and_its_repeated_faults(finding):

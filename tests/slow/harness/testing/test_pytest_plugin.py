@@ -36,7 +36,7 @@ def test_the_example_finds_the_bug_shrinks_it_and_finds_nothing_in_the_correct_s
     assert not re.search("FAILED .*(test_a_read_from_the_leader|test_leader_follower)", output)
     assert "ERROR" not in output
     assert "passed" in output
-    assert int(re.search(r"shrunk   With (\d+) of its", output)[1]) <= 3
+    assert int(re.search(r"shrunk   Reduced from \d+ faults? to (\d+)", output)[1]) <= 3
     assert re.search(r"^ +\d\.\d{3} s  p\d+ reads ", output, re.MULTILINE)
     assert "repeat_faults = true" in output
     replay = re.search(r"replay   pytest (\S+) (--splitbrain-seed \d+)", output)

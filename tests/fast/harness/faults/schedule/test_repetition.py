@@ -1,5 +1,7 @@
 """`repeat_faults = true` fills a run with its listed faults."""
 
+from itertools import pairwise
+
 import pytest
 
 import splitbrain
@@ -29,6 +31,11 @@ def test_the_first_pass_is_as_written_and_the_seed_varies_the_others():
     assert len({fault.duration_s for fault in others}) > 5
     assert len({fault.scenario for fault in (first, *others)}) == 1 + len(others)
     assert resolve([KILL], seed=1).faults == resolve([KILL], seed=1).faults != resolve([KILL], seed=2).faults
+
+
+def test_a_timed_fault_repeats_only_after_it_has_ended():
+    for earlier, later in pairwise(resolve([KILL]).faults):
+        assert later.at_s == pytest.approx(earlier.at_s + earlier.duration_s + KILL["at_s"], abs=0.002)
 
 
 def test_a_fault_that_is_never_healed_happens_once():
