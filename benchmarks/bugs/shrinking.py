@@ -57,10 +57,10 @@ def measure(store: Path, directory: Path, options: argparse.Namespace) -> list[s
     began_s = time.monotonic()
     shrunk = call("shrink", finding / "plan.json", "--time-limit", options.time_limit, "--store", directory)
     cost = [str(shrunk["trials"]), f"{time.monotonic() - began_s:.0f}"]
-    plan = Path(shrunk["plan_file"])
-    if plan.suffix != ".toml":
+    if shrunk["plan_file"] is None:
         return [str(store), str(before), "not reproduced", *cost, "", ""]
 
+    plan = Path(shrunk["plan_file"])
     faults = tomllib.loads(plan.read_text())["faults"]
     fixed_text = plan.read_text()
     for pattern, replacement in options.fix:

@@ -18,14 +18,14 @@ from typing import ClassVar, Final
 import msgspec
 
 from splitbrain.archive.store import SHRUNK_PLAN_FILE, Run, create_run
-from splitbrain.base.errors import StoreError, UsageError
+from splitbrain.base.errors import InfrastructureError, StoreError, UsageError
 from splitbrain.base.words import format_count
 from splitbrain.harness.campaigns.executors import choose_jobs, open_workers
 from splitbrain.harness.campaigns.planned_runs import PlannedRun, WorkerContext, WorkerResult
 from splitbrain.harness.campaigns.runner import Campaign, run_campaign
 from splitbrain.harness.campaigns.tally import RunTally
 from splitbrain.harness.planning.test import Test
-from splitbrain.harness.publishing.counterexamples import read_result
+from splitbrain.harness.publishing.counterexamples import build_run_counterexample, load_stored, read_result
 from splitbrain.harness.publishing.saving import write_reports
 from splitbrain.harness.runs.execute import scratch_directory
 from splitbrain.harness.runs.preparation import prepare_test
@@ -34,10 +34,9 @@ from splitbrain.harness.shrink.finding import Wanted
 from splitbrain.harness.shrink.regression import format_plan
 from splitbrain.harness.shrink.summary import describe_trials
 from splitbrain.harness.shrink.trials import Trial, Trials
-from splitbrain.history.reader import read_history
 from splitbrain.plan import Plan
 from splitbrain.plan.plan import read_plan
-from splitbrain.reports.counterexample import Counterexample
+from splitbrain.reports.counterexample import Counterexample, build_counterexample
 from splitbrain.reports.counterexample.stored import EXPERIMENTS_FILE, read_experiments
 from splitbrain.verdicts.result import Result
 
@@ -86,6 +85,7 @@ def shrink_finding(
 
     Raises:
         UsageError: The run shows no such anomaly.
+        InfrastructureError: No trial could be executed.
         StoreError: The shrunk run cannot be written.
     """
     default_s = SIMULATED_LIMIT_S if test.environment.is_simulated else REAL_LIMIT_S
@@ -95,7 +95,9 @@ def shrink_finding(
             campaign_result = run_campaign(campaign, workers, scratch)
         if campaign_result.error is not None:
             campaign.last_error = str(campaign_result.error)
-        shrunk = _store_result(run, campaign, store)
+        if campaign.last_error and not campaign.trials.runs:
+            raise InfrastructureError(f"No trial could be checked: {campaign.last_error}")
+        shrunk = _store_result(run, campaign, store, is_interrupted=campaign_result.is_interrupted)
     return replace(shrunk, trials=campaign.trials.runs, is_interrupted=campaign_result.is_interrupted)
 
 
@@ -103,7 +105,12 @@ def open_trials(run: Run, test: Test, time_limit_s: float, anomaly: str | None =
     """Read a stored violation, and return its search. The arguments are as for `shrink_finding`."""
     result = read_result(run)
     wanted = Wanted.choose(result, anomaly)
-    return Trials(test, _read_exact_plan(run, test), result, read_history(run.history_path), wanted, time_limit_s)
+    stored = load_stored(run, result)
+    history = stored.sources.history
+    if history is None:
+        raise UsageError(f"{run.path}: its history cannot be read. {stored.history_error}")
+    counterexample = build_counterexample(result, stored.sources)
+    return Trials(test, _read_exact_plan(run, test), result, history, counterexample, wanted, time_limit_s)
 
 
 def _read_exact_plan(run: Run, test: Test) -> Plan:
@@ -193,15 +200,21 @@ class _TrialCampaign(Campaign):
         self.trials.add(trial, outcome)
 
 
-def _store_result(finding: Run, campaign: _TrialCampaign, store: Path) -> ShrunkFinding:
+def _store_result(finding: Run, campaign: _TrialCampaign, store: Path, *, is_interrupted: bool) -> ShrunkFinding:
     """Copy a failing run of the resulting plan into the store. Both it and the finding say what was tried."""
     trials = campaign.trials
     sentences = describe_trials(trials)
     if campaign.last_error:
         sentences += (f"The last trial was not checked: {campaign.last_error}",)
+    if is_interrupted:
+        sentences += ("Shrinking was interrupted.",)
+    if not trials.runs:  # what an earlier search has stored stays
+        result = read_result(finding)
+        counterexample = msgspec.structs.replace(build_run_counterexample(finding, result), tried=sentences)
+        return ShrunkFinding(run=finding, result=result, counterexample=counterexample)
     comments = [f"A regression test for {trials.wanted.name}, written by `splitbrain shrink`.", *sentences]
     if trials.best is None:
-        if trials.runs and trials.test.environment.is_simulated:  # its seed reproduces it
+        if trials.test.environment.is_simulated:  # its seed reproduces it
             plan = msgspec.structs.replace(trials.test.plan, stop_on_violation=trials.stops_early)
             finding.write(SHRUNK_PLAN_FILE, format_plan(plan, trials.test, comments).encode())
         return _annotate(finding, finding, sentences)

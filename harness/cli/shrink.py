@@ -68,7 +68,8 @@ def main(argv: Sequence[str]) -> int:
     shrunk = shrink_finding(run, test, store, time_limit_s=args.time_limit, jobs=args.jobs, anomaly=args.anomaly)
     if args.json:
         data = build_json(shrunk.run, shrunk.result, shrunk.counterexample)
-        arguments.print_json(data | {"plan_file": str(shrunk.run.plan_path), "trials": shrunk.trials})
+        plan_file = str(shrunk.run.plan_path) if shrunk.run.is_shrunk else None
+        arguments.print_json(data | {"plan_file": plan_file, "trials": shrunk.trials})
     else:
         print_result(shrunk.run, shrunk.result, shrunk.counterexample, as_json=False)
     return 1

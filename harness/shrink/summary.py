@@ -36,6 +36,8 @@ def describe_trials(trials: Trials) -> tuple[str, ...]:
 def _describe_no_result(trials: Trials) -> str:
     runs = format_count(trials.runs, "trial")
     advice = " A longer --time-limit may help." if trials.time_left_s <= 0 else ""
+    if others := sum(count.others for count in trials.experiments.counts.values()):
+        advice += f" {format_count(others, 'trial')} showed another anomaly, which --anomaly can select."
     if not trials.runs:
         return f"It was not shrunk, because no trial finished.{advice}"
     if trials.test.environment.is_simulated:

@@ -114,10 +114,11 @@ def guess_causes(suspects: Suspects, first_s: float, last_s: float) -> list[Susp
         suspects: All faults of the run.
         first_s, last_s: The last evidence that all was well, and the first of the damage.
     """
-    earlier = tuple(fault for fault in suspects if fault.start_s <= last_s)
-    bursts = group_bursts(earlier)
+    # A burst stays whole, and the last resort has all faults: a write may be missed long before a fault destroys it.
+    all_bursts = group_bursts(suspects)
+    bursts = [burst for burst in all_bursts if burst[0].start_s <= last_s]
     if not bursts:
-        return [()]
+        return list(dict.fromkeys([(), suspects]))
     first = sum(_find_end_s(burst) < first_s for burst in bursts)  # the first burst that was active in between
     first = min(first, len(bursts) - 1)
     # Often one burst causes the damage, and the next one reveals it.
@@ -129,12 +130,13 @@ def guess_causes(suspects: Suspects, first_s: float, last_s: float) -> list[Susp
         bursts[max(0, first - 2) :],
         bursts,
         [],
+        all_bursts,
         *([burst] for burst in reversed(bursts)),
     ]
     guesses = []
     for choice in choices:
         chosen = [fault for burst in choice for fault in burst]
-        guesses.append(tuple(fault for fault in earlier if fault in chosen or _is_background(fault, chosen)))
+        guesses.append(tuple(fault for fault in suspects if fault in chosen or _is_background(fault, chosen)))
     return list(dict.fromkeys(guesses))
 
 

@@ -28,6 +28,7 @@ from splitbrain.harness.shrink.finding import Wanted
 from splitbrain.harness.shrink.suspects import find_suspects, guess_causes
 from splitbrain.history import History
 from splitbrain.plan import Plan
+from splitbrain.reports.counterexample import Counterexample
 from splitbrain.verdicts.result import Result
 
 CONFIRMING_RUNS: Final = 4
@@ -54,7 +55,7 @@ class Trials:
     Args:
         test: The failing run's.
         exact: Its plan, with the faults that it sampled.
-        result, history: Its verdict and its history.
+        result, history, counterexample: What it recorded and showed.
         time_limit_s: On the clock `now_ns`, from now on.
 
     Attributes:
@@ -71,6 +72,7 @@ class Trials:
         exact: Plan,
         result: Result,
         history: History,
+        counterexample: Counterexample,
         wanted: Wanted,
         time_limit_s: float,
         now_ns: Callable[[], int] = clock.monotonic_ns,
@@ -78,7 +80,9 @@ class Trials:
         self.test = test
         self.wanted = wanted
         self.suspects = find_suspects(exact, history.fault_events)
-        guesses = guess_causes(self.suspects, *_find_context_s(result, history, wanted))
+        is_shown = wanted == Wanted.choose(result)  # a counterexample is of the most serious finding
+        start_ns, end_ns = (is_shown and counterexample.context_ns) or (0, result.duration_ns)
+        guesses = guess_causes(self.suspects, start_ns / 1e9, end_ns / 1e9)
         self.experiments = Experiments(test.plan, guesses, SIMULATED if test.environment.is_simulated else REAL)
         self.failed: dict[Candidate, Plan] = {}
         self.confirmation = TrialCount()
@@ -186,8 +190,10 @@ def shrink_here(finished: FinishedRun, cpu_limit_s: float) -> tuple[Trials, Fini
     """
     test = finished.test
     assert finished.exact is not None and finished.history is not None
-    wanted = Wanted.choose(finished.result)
-    trials = Trials(test, finished.exact, finished.result, finished.history, wanted, cpu_limit_s, clock.cpu_ns)
+    result, history = finished.result, finished.history
+    wanted = Wanted.choose(result)
+    counterexample = build_counterexample_within(None, result, history)
+    trials = Trials(test, finished.exact, result, history, counterexample, wanted, cpu_limit_s, clock.cpu_ns)
     failing: dict[Candidate | None, FinishedRun] = {}
     while (trial := trials.begin_next()) is not None:
         rerun = execute_in_scratch(prepare_test(trial.plan, system=test.system, workload=test.workload))
@@ -196,12 +202,3 @@ def shrink_here(finished: FinishedRun, cpu_limit_s: float) -> tuple[Trials, Fini
         if outcome == "same":
             failing.setdefault(trial.candidate, rerun)
     return trials, failing.get(trials.best)
-
-
-def _find_context_s(result: Result, history: History, wanted: Wanted) -> tuple[float, float]:
-    """Return when all was last known to be well, and when the damage first showed; the whole run if that is unknown."""
-    context_ns = None
-    if wanted == Wanted.choose(result):  # the counterexample is of this finding
-        context_ns = build_counterexample_within(None, result, history).context_ns
-    start_ns, end_ns = context_ns or (0, result.duration_ns)
-    return start_ns / 1e9, end_ns / 1e9

@@ -79,7 +79,7 @@ def describe_fault_start(fault: FaultEvidence, *, has_shards: bool = False) -> s
 
 
 def count_by_type(faults: Iterable[FaultEvidence]) -> list[str]:
-    """Return a phrase for each fault type, such as "3 kills on n1 and n2", with the last of its crash points."""
+    """Return a phrase for each fault type, such as "3 kills on n1 and n2"."""
     by_kind: dict[str, list[FaultEvidence]] = {}
     for fault in faults:
         by_kind.setdefault(fault.kind, []).append(fault)
@@ -89,9 +89,8 @@ def count_by_type(faults: Iterable[FaultEvidence]) -> list[str]:
         phrase = format_fault_counts(same_kind)
         if nodes:
             phrase += f" on {_join_nodes(nodes)}"
-        if crash_points := [fault.crash_point for fault in same_kind if fault.crash_point]:
-            which = " " if len(same_kind) == 1 else ", one of them "
-            phrase += f"{which}{sanitize(crash_points[-1], limit=120)}"
+        if crash_points := sum(bool(fault.crash_point) for fault in same_kind):
+            phrase += f" ({crash_points} at a crash point)"
         phrases.append(phrase)
     return phrases
 

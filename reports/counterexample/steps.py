@@ -10,7 +10,7 @@
 The operations always get their own steps. If the context is long, only the faults and the leaders of the times at which
 the operations ran keep theirs. The other events are grouped by type, and none is dropped:
 
-    2  12.15 s  Until 19.40 s: 4 kills on n1 and n3.
+    2  12.15 s  4 kills on n1 and n3; the last at 19.40 s.
 
 If there is no room for the end of a fault, the step of its start says how long it lasts.
 """
@@ -190,7 +190,7 @@ class StepBuilder:
             if nodes := [draft.nodes[0] for draft in drafts if draft.form == form]:
                 phrases.append(f"{format_count(len(nodes), noun)} {preposition} {join_words(sorted(set(nodes)))}")
         times_ns = [draft.time_ns or 0 for draft in drafts]
-        text = f"Until {format_time(max(times_ns))}: {'; '.join(phrases)}."
+        text = f"{'; '.join(phrases)}; the last at {format_time(max(times_ns))}."
         return _DraftStep(time_ns=min(times_ns), stop_ns=max(times_ns), form="group", text=text)
 
     # ── operations ───────────────────────────────────────────────────────────────────────────────────────────────────
@@ -259,22 +259,19 @@ class StepBuilder:
     def _place_fault_ns(self, fault: FaultEvidence) -> int:
         """Return when a fault begins in the counterexample.
 
-        A kill or a pause takes time. If its victim still served an operation, the fault took effect after that.
+        An injection takes time: a power loss waits for unsynced data, and a container's kill can take seconds. So a
+        fault follows the operations that succeeded before it was confirmed, and those that its victim still served.
         """
         start_ns = fault.start_ns
-        if not fault.facts.interrupts or fault.stop_ns is None:
-            return start_ns
-        for call in self.example.calls:
-            completed_meanwhile = fault.start_ns <= (call.start_ns or 0) and call.response_ns < fault.stop_ns
-            if call.node in fault.nodes and call.status == "ok" and completed_meanwhile:
+        injection_ns = self.injected_ns.get(fault.fault, 0)
+        for call in self.example.shown_calls:
+            if call.status != "ok" or (call.start_ns or 0) < fault.start_ns:
+                continue
+            is_by_victim = fault.facts.interrupts and call.node in fault.nodes
+            if is_by_victim and call.response_ns < (fault.stop_ns or 0):
                 start_ns = max(start_ns, call.response_ns)
-        if fault.facts.loses_unsynced or fault.facts.crashes:
-            # A power loss waits for unsynced data, and a container's kill can take seconds. Until the fault takes
-            # effect, its targets still help other nodes to serve requests.
-            injection_ns = self.injected_ns.get(fault.fault, 0)
-            for call in self.example.calls:
-                if call.status == "ok" and fault.start_ns <= (call.start_ns or 0) <= injection_ns:
-                    start_ns = max(start_ns, min(injection_ns, call.response_ns))
+            elif (call.start_ns or 0) < injection_ns:
+                start_ns = max(start_ns, min(injection_ns, call.response_ns))
         return start_ns
 
     def _add_fault_ends(self, context: Sequence[_DraftStep], room: int) -> list[_DraftStep]:

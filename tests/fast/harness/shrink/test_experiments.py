@@ -65,7 +65,7 @@ def fail_by_chance(needed: set[int], share: float, seed: int = 0) -> Cluster:
     return lambda candidate: "same" if needed <= positions(candidate.suspects) and random.random() < share else "none"
 
 
-@pytest.mark.parametrize("needed", [set(), {13}, {12, 14}, {10, 13}, {1, 13}, {4}])
+@pytest.mark.parametrize("needed", [set(), {13}, {12, 14}, {10, 13}, {1, 13}, {4}, {13, 20}])
 def test_a_failure_that_always_reproduces_keeps_exactly_the_faults_that_it_needs(needed: set[int]) -> None:
     assert positions(find_best(fail_by_chance(needed, 1.0)).suspects) == needed
 
@@ -75,12 +75,13 @@ def test_a_failure_of_every_other_run_is_mostly_reduced_to_the_faults_that_it_ne
     assert results.count({12, 14}) >= 18
 
 
-def test_the_first_guess_is_the_burst_of_the_damage_and_no_guess_has_a_later_fault() -> None:
+def test_the_first_guess_is_the_burst_of_the_damage_and_only_one_has_later_bursts() -> None:
     guesses = guess_causes(RUN, 23.0, 24.0)
     assert positions(guesses[0]) == {12, 13, 14}
-    assert max(map(positions, guesses), key=len) == set(range(15))
+    assert [len(guess) for guess in guesses if max(positions(guess), default=0) > 14] == [30]
+    assert positions(guess_causes(RUN, 22.0, 22.1)[0]) == {12, 13, 14}, "a burst stays whole"
     assert positions(guess_causes(RUN, 25.0, 25.5)[0]) == {12, 13, 14}, "or else the one before it"
-    assert guess_causes(RUN, 0.5, 1.0) == [()]
+    assert guess_causes(RUN, 0.5, 1.0) == [(), RUN]
 
 
 def test_a_guess_includes_the_background_fault_of_its_scenario() -> None:

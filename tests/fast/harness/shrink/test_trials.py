@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 
 from splitbrain import run_plan
+from splitbrain.harness.publishing.counterexamples import build_counterexample_within
 from splitbrain.harness.shrink.finding import Wanted
 from splitbrain.harness.shrink.summary import describe_trials
 from splitbrain.harness.shrink.trials import Trial, Trials
@@ -37,8 +38,9 @@ def shrink(finding, decide: Callable[[Trial], str], time_limit_s: float = 300.0)
     now_s = 0.0
     test = replace(finding.test, environment=environment_traits("local"))
     wanted = Wanted.choose(finding.result)
+    shown = build_counterexample_within(None, finding.result, finding.history)
     trials = Trials(
-        test, finding.exact, finding.result, finding.history, wanted, time_limit_s, lambda: round(now_s * 1e9)
+        test, finding.exact, finding.result, finding.history, shown, wanted, time_limit_s, lambda: round(now_s * 1e9)
     )
     executed = []
     while (trial := trials.begin_next()) is not None:
@@ -78,6 +80,11 @@ def test_without_time_to_confirm_the_summary_says_so(finding):
     first, *_, last = describe_trials(trials)
     assert first.endswith("(not confirmed by fresh runs).")
     assert last == "The search was cut short, so fewer faults may suffice."
+
+
+def test_trials_with_another_anomaly_are_mentioned_if_none_shows_the_finding(finding):
+    trials, _ = shrink(finding, lambda trial: "other" if trial.plan.faults else "none", time_limit_s=20.0)
+    assert "showed another anomaly, which --anomaly can select" in " ".join(describe_trials(trials))
 
 
 def test_a_trial_that_cannot_be_checked_is_not_repeated_with_the_same_seed(finding):

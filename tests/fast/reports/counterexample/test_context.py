@@ -148,12 +148,10 @@ def test_a_fault_between_two_steps_is_shown_even_if_the_first_is_only_the_source
     assert "n3 is killed." in counterexample_steps(history, [kill("n3", 500, 600)])
 
 
-def test_a_group_of_kills_names_its_crash_point() -> None:
+def test_a_group_of_kills_counts_its_crash_points() -> None:
     kills = [kill("n1", start_ms, start_ms + 10) for start_ms in range(200, 800, 100)]
     kills[3] = msgspec.structs.replace(kills[3], crash_point="just after `log` is truncated")
-    assert counterexample_steps(record(MISSED), kills)[1].endswith(
-        "6 kills on n1, one of them just after `log` is truncated."
-    )
+    assert counterexample_steps(record(MISSED), kills)[1].startswith("6 kills on n1 (1 at a crash point);")
 
 
 def test_a_cas_is_shown_with_the_concurrent_cas_that_wrote_what_it_found() -> None:
@@ -236,8 +234,8 @@ def test_a_long_context_is_grouped_by_type_except_for_what_was_active_during_the
     elections = [FIRST_ELECTION, logged(220, "n3"), logged(320, "n1"), logged(420, "n2")]
     assert counterexample_steps(record(MISSED), [*kills, kill("n3", 800, 950)], elections) == [
         WRITE,
-        "Until 0.40 s: 3 kills on n1 and n3.",
-        "Until 0.32 s: 2 leader changes to n1 and n3.",
+        "3 kills on n1 and n3; the last at 0.40 s.",
+        "2 leader changes to n1 and n3; the last at 0.32 s.",
         "n2 is elected.",
         "n3 is killed.",
         READ,

@@ -78,6 +78,7 @@ def test_a_plan_file_for_the_simulation_is_run_and_shrunk(plan_file, capsys):
 def test_a_finding_that_has_no_time_to_reproduce_is_still_a_finding(finding, capsys):
     printed = shrink(capsys, "--time-limit", "0.001")
     assert (printed["run"], printed["outcome"], printed["trials"]) == (str(finding.path), "violation", 0)
+    assert printed["plan_file"] is None
     assert printed["counterexample"]["tried"] == [
         "It was not shrunk, because no trial finished. A longer --time-limit may help."
     ]
