@@ -34,11 +34,8 @@ from splitbrain.base import clock, output
 from splitbrain.plan import Plan
 from splitbrain.workloads.convergence import find_convergence_timeout_s
 
-SAFETY_FACTOR: Final = 4.0
-"""A run may take this many times as long as expected."""
-SHORTEST_LIMIT_S: Final = 0.25
-DEFAULT_SLOWNESS: Final = 10.0
-"""The slowness of a machine far slower than any that was measured."""
+SAFETY_FACTOR: Final = 40.0
+"""A run may take this many times as long as expected, which leaves room for a very slow machine."""
 GRACE_S: Final = 10.0
 """CPU seconds that one callback gets after the limit. A slow import or a garbage collection must fit in."""
 SIGNAL_INTERVAL_S: Final = 0.1
@@ -58,17 +55,10 @@ def estimate_cost_s(plan: Plan, wait_s: float = 0.0) -> float:
     return 0.012 + 0.0004 * operations + 0.012 * plan.nodes * virtual_s
 
 
-def choose_limit_s(plan: Plan, slowness: float = DEFAULT_SLOWNESS) -> float:
-    """Return the CPU seconds after which a run is aborted.
-
-    Args:
-        slowness: The CPU time of a run on this machine, as a multiple of `estimate_cost_s`. A caller that has
-            measured it gets a tighter limit.
-    """
-    wait_s = float(
-        plan.options.get("recovery_limit") or find_convergence_timeout_s(plan)
-    )  # final reads may be repeated
-    return max(SHORTEST_LIMIT_S, SAFETY_FACTOR * slowness * estimate_cost_s(plan, wait_s))
+def choose_limit_s(plan: Plan) -> float:
+    """Return the CPU seconds after which a run is aborted. Its final reads may be repeated while it waits."""
+    wait_s = float(plan.options.get("recovery_limit") or find_convergence_timeout_s(plan))
+    return SAFETY_FACTOR * estimate_cost_s(plan, wait_s)
 
 
 @dataclass

@@ -2,7 +2,7 @@
 
 from msgspec.structs import replace
 
-from splitbrain.harness.runs.cpu_limit import DEFAULT_SLOWNESS, SHORTEST_LIMIT_S, choose_limit_s, estimate_cost_s
+from splitbrain.harness.runs.cpu_limit import choose_limit_s, estimate_cost_s
 from splitbrain.plan import Plan
 from splitbrain.plan.script import PlannedOp
 
@@ -16,11 +16,7 @@ def test_more_time_nodes_and_operations_cost_more():
     assert estimate_cost_s(replace(plan, operations=())) < cost_s
 
 
-def test_a_measured_speed_shortens_the_limit_but_not_below_the_minimum():
+def test_the_limit_is_far_above_the_cost_and_grows_with_the_recovery_limit():
     plan = Plan(nodes=3, time_limit_s=6, rate=120)
-    assert choose_limit_s(plan) == choose_limit_s(plan, DEFAULT_SLOWNESS)
-    assert choose_limit_s(plan, 1.0) < choose_limit_s(plan)
-    assert choose_limit_s(plan, 1.0) > 2 * estimate_cost_s(plan)
-    tiny = Plan(nodes=1, time_limit_s=0.1, quiet_s=0, operations=())
-    assert choose_limit_s(tiny, 0.6) == SHORTEST_LIMIT_S
-    assert 10 * estimate_cost_s(tiny) < SHORTEST_LIMIT_S
+    assert choose_limit_s(plan) > 10 * estimate_cost_s(plan)
+    assert choose_limit_s(replace(plan, options={"recovery_limit": 600.0})) > choose_limit_s(plan)
