@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from typing import Final
 
 import msgspec
+import tomli_w
 
 from splitbrain.base.output import escape_line
 from splitbrain.harness.planning.selection import select
@@ -43,4 +44,4 @@ def format_plan(plan: Plan, test: Test, comments: Sequence[str] = ()) -> str:
     written = {name: value for name, value in masked.items() if name in names and value != {}}
 
     lines = [line for comment in comments for line in textwrap.wrap(escape_line(comment), COMMENT_WIDTH)]
-    return "".join(f"# {line}\n" for line in lines) + msgspec.toml.encode(written).decode()
+    return "".join(f"# {line}\n" for line in lines) + tomli_w.dumps(written)

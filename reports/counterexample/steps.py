@@ -259,19 +259,22 @@ class StepBuilder:
     def _place_fault_ns(self, fault: FaultEvidence) -> int:
         """Return when a fault begins in the counterexample.
 
-        An injection takes time: a power loss waits for unsynced data, and a container's kill can take seconds. So a
-        fault follows the operations that succeeded before it was confirmed, and those that its victim still served.
+        A kill or a pause takes time. If its victim still served an operation, the fault took effect after that.
         """
         start_ns = fault.start_ns
-        injection_ns = self.injected_ns.get(fault.fault, 0)
-        for call in self.example.shown_calls:
-            if call.status != "ok" or (call.start_ns or 0) < fault.start_ns:
-                continue
-            is_by_victim = fault.facts.interrupts and call.node in fault.nodes
-            if is_by_victim and call.response_ns < (fault.stop_ns or 0):
+        if not fault.facts.interrupts or fault.stop_ns is None:
+            return start_ns
+        for call in self.example.calls:
+            completed_meanwhile = fault.start_ns <= (call.start_ns or 0) and call.response_ns < fault.stop_ns
+            if call.node in fault.nodes and call.status == "ok" and completed_meanwhile:
                 start_ns = max(start_ns, call.response_ns)
-            elif (call.start_ns or 0) < injection_ns:
-                start_ns = max(start_ns, min(injection_ns, call.response_ns))
+        if fault.facts.loses_unsynced or fault.facts.crashes:
+            # A power loss waits for unsynced data, and a container's kill can take seconds. Until the fault takes
+            # effect, its targets still help other nodes to serve requests.
+            injection_ns = self.injected_ns.get(fault.fault, 0)
+            for call in self.example.calls:
+                if call.status == "ok" and fault.start_ns <= (call.start_ns or 0) <= injection_ns:
+                    start_ns = max(start_ns, min(injection_ns, call.response_ns))
         return start_ns
 
     def _add_fault_ends(self, context: Sequence[_DraftStep], room: int) -> list[_DraftStep]:

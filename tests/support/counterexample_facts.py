@@ -131,7 +131,10 @@ class CounterexampleOracle:
         """Whether at least as many events of each type happened in a group's time, on the nodes that it names."""
         start_ns, stop_ns = moment["time_ns"], moment["stop_ns"]
         faults = self._list_faults_without_step(start_ns, stop_ns)
-        for phrase in moment["text"].partition(" s: ")[2].split("; "):
+        *phrases, last = moment["text"].split("; ")
+        if abs(float(last.removeprefix("the last at ").removesuffix(" s.")) - stop_ns / 1e9) > 0.006:
+            return False
+        for phrase in phrases:
             count, word, *_ = phrase.split()
             nodes = set(re.findall(r"\bn\d\b", phrase))
             if pattern := {"leader": ELECTED_LINE, "log": DROPPED_LINE}.get(word):

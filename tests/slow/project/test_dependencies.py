@@ -21,7 +21,7 @@ TO_DEVELOP = {Requirement(text).name for text in PROJECT["project"]["optional-de
 TO_BUILD = {Requirement(text).name for text in PROJECT["build-system"]["requires"]}
 OPTIONAL_IMPORTS = {"distributed"}
 """Extras that the code imports only if they are installed."""
-PACKAGE_OF = {"yaml": "pyyaml"}
+PACKAGE_OF = {"tomli_w": "tomli-w", "yaml": "pyyaml"}
 """The modules whose package has another name."""
 
 

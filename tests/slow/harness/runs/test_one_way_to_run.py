@@ -160,7 +160,7 @@ def observe_stored(run: Run) -> tuple[str, str]:
 
 def test_every_field_of_a_plan_is_varied() -> None:
     needs_real_nodes = ["custom_faults", "switchover", "groups", "membership", "services"]  # each has its own tests
-    resolved = ["failovers", "failover_wait_s"]  # see test_failovers.py
+    resolved = ["failovers", "failover_wait_s", "repeat_faults"]  # see test_failovers.py and test_repetition.py
     assert sorted(["name", *resolved, *VARIATIONS, *needs_real_nodes]) == sorted(Plan.__struct_fields__)
 
 
