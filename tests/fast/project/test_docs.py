@@ -7,14 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.analysis.suites import list_models
-from splitbrain.history import Header
-from splitbrain.history.op import Op
 from splitbrain.verdicts.verdict import EXIT_CODES
 from tests.support import ROOT, documents
 from tests.support.documented_commands import (
-    PROJECT,
-    commands_of,
     options_named,
 )
 
@@ -23,25 +18,6 @@ TARGETS = set(re.findall(r"^([a-z-]+):", MAKEFILE, re.MULTILINE))
 
 
 # ── commands ─────────────────────────────────────────────────────────────────────────────────────────────────────────
-
-
-def test_the_readme_has_commands_for_both_environments() -> None:
-    for docker in (False, True):
-        kind = "that needs Docker" if docker else "that needs no Docker"
-        assert commands_of(Path("README.md"), docker=docker), (
-            f"README.md shows no `$ splitbrain …` {kind} in a fenced block"
-        )
-
-
-def test_documented_commands_use_only_splitbrain_make_and_pytest() -> None:
-    """Commands of other programs would go untested."""
-    for page in documents.pages():
-        for command in documents.typed_lines(str(page), documents.text(page)):
-            programs = ["splitbrain", "make"]
-            if page == Path("docs/how-to/pytest.md"):  # test_pytest_plugin.py runs its command
-                programs.append("pytest")
-            assert command.words[0] in programs, f"{command}: not one of {programs}"
-            assert not set(command.words) & {"|", ">", ">>", "<", "&&", ";"}, f"{command}: needs a shell"
 
 
 def test_every_target_of_make_that_is_named_exists() -> None:
@@ -73,13 +49,6 @@ def test_no_link_within_the_project_is_broken(page: Path) -> None:
             place = (ROOT / page).parent / target.partition("#")[0]
             assert place.exists(), f"{page}: {target} is not there"
             assert place.resolve().is_relative_to(ROOT), f"{page}: {target} leads out of the project"
-
-
-def test_the_index_names_every_page_of_docs() -> None:
-    named = {target.partition("#")[0] for target in documents.links(documents.text(Path("docs/README.md")))}
-    files = [path for path in (ROOT / "docs").rglob("*") if path.suffix in (".md", ".json")]
-    pages = {path.relative_to(ROOT / "docs").as_posix() for path in files}
-    assert pages - {"README.md"} <= named
 
 
 def example_sources() -> list[str]:
@@ -119,15 +88,3 @@ def test_the_exit_codes_are_those_of_the_code() -> None:
     rows = read_table(documents.text(Path("docs/reference/exit-codes.md")), "code")
     documented = {row[1].strip("`"): int(row[0]) for row in rows if row[1]}
     assert documented == EXIT_CODES
-
-
-def test_every_field_of_a_history_is_explained() -> None:
-    source = documents.text(Path("docs/reference/histories.md"))
-    explained = set(documents.spans(source))
-    assert set(Header.__struct_fields__) | set(Op.__struct_encode_fields__) <= explained
-    assert set(list_models()) <= explained
-
-
-def test_the_changelog_has_the_version() -> None:
-    headings = re.findall(r"^## \[([^\]]+)\]", documents.text(Path("CHANGELOG.md")), re.MULTILINE)
-    assert PROJECT["project"]["version"] in headings

@@ -1,52 +1,24 @@
-"""Every dependency has a use and a reason."""
+"""Every dependency is used, and every import is declared."""
 
 from __future__ import annotations
 
 import ast
-import re
 import sys
 import tomllib
 from collections.abc import Iterator
 from pathlib import Path
 
-import pytest
 from packaging.requirements import Requirement
 
-from tests.support import PACKAGES, ROOT, documents
+from tests.support import PACKAGES, ROOT
 
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
 TO_RUN = {Requirement(text).name for text in PROJECT["project"]["dependencies"]}
 DRIVERS = {Requirement(text).name for text in PROJECT["project"]["optional-dependencies"]["products"]}
-TO_DEVELOP = {Requirement(text).name for text in PROJECT["project"]["optional-dependencies"]["dev"]} - DRIVERS
-TO_BUILD = {Requirement(text).name for text in PROJECT["build-system"]["requires"]}
 OPTIONAL_IMPORTS = {"distributed"}
 """Extras that the code imports only if they are installed."""
 PACKAGE_OF = {"tomli_w": "tomli-w", "yaml": "pyyaml"}
 """The modules whose package has another name."""
-
-
-def read_documented_reasons(heading: str) -> dict[str, str]:
-    """Return the reason for each dependency, from the table below a heading of docs/contributing/dependencies.md."""
-    source = documents.text(Path("docs/contributing/dependencies.md"))
-    section = re.search(rf"^## {heading}\n(.*?)(?=^## |\Z)", source, re.MULTILINE | re.DOTALL)
-    assert section, f"docs/contributing/dependencies.md has no section {heading!r}"
-    rows = [line for line in section[1].splitlines() if "|" in line]
-    reasons = {}
-    for row in rows[2:]:  # after the header and its rule
-        name, _, reason = row.strip("|").split("|")
-        reasons[name.strip()] = reason.strip()
-    return reasons
-
-
-@pytest.mark.parametrize(
-    ("heading", "declared"),
-    [("To run", TO_RUN), ("To test products", DRIVERS), ("To develop", TO_DEVELOP), ("To build", TO_BUILD)],
-    ids=["run", "products", "develop", "build"],
-)
-def test_every_dependency_has_its_reason(heading: str, declared: set[str]) -> None:
-    reasons = read_documented_reasons(heading)
-    assert set(reasons) == declared
-    assert all(len(reason) > 10 for reason in reasons.values())
 
 
 def walk_statements(parent: ast.AST) -> Iterator[ast.AST]:

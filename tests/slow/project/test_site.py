@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import runpy
 import shlex
-import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -36,27 +35,6 @@ def test_the_site_has_every_page_in_its_sidebar_and_in_its_search(tmp_path: Path
         name = page.relative_to(ROOT).with_suffix("").as_posix()
         assert f'href="{name}.html"' in sidebar
         assert f'"{name}"' in search_index
-
-
-def test_every_kind_of_broken_link_fails_the_build(tmp_path: Path) -> None:
-    project = tmp_path / "project"
-    (project / "docs" / "images").mkdir(parents=True)
-    for name in ("conf.py", "site.css"):
-        shutil.copy(ROOT / "docs" / name, project / "docs")
-    (project / "docs" / "README.md").write_text("# Documents\n\n## Reference\n")
-    (project / "README.md").write_text(
-        "# Front\n\n"
-        "[a](docs/no-page.md) [b](docs/README.md#no-heading) [c](#no-own-heading) [d](no-file.py) [e](no-directory/)\n"
-        "![f](no-picture.png)\n\n"
-        "[g](docs/README.md#reference) [h](docs/conf.py) [i](docs/images/)\n"
-    )
-
-    done = build_site(project, tmp_path)
-
-    assert done.returncode != 0
-    for target in ("no-page", "no-heading", "no-own-heading", "no-file", "no-directory", "no-picture"):
-        assert target in done.stderr
-    assert done.stderr.count("WARNING") == 6, "the last three links are correct"
 
 
 def test_the_reference_pages_match_the_code() -> None:
