@@ -9,7 +9,7 @@ from msgspec import ValidationError, convert
 from msgspec.structs import replace
 
 from splitbrain.base.words import join_words
-from splitbrain.history.circumstances import ELECTING, FOLLOWER, LEADER
+from splitbrain.observations.circumstances import ELECTING, FOLLOWER, LEADER
 from splitbrain.plan.groups import GROUP_ROLES
 from splitbrain.plan.plan import Service
 from splitbrain.reports.text import LABEL_LIMIT, NOTE_LIMIT, SENTENCE_LIMIT, TEXT_LIMIT, sanitize

@@ -25,8 +25,8 @@ from confluent_kafka.cimpl import NewTopic
 
 from splitbrain.base.blocking_calls import call
 from splitbrain.base.clock import monotonic_ns
+from splitbrain.formats.infer_model import KAFKA_KEYS
 from splitbrain.harness import products as sb
-from splitbrain.history.infer_model import KAFKA_KEYS
 from splitbrain.history.op import Op
 from splitbrain.randomness.streams import Streams
 

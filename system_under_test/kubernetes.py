@@ -25,8 +25,8 @@ from urllib3 import HTTPConnectionPool
 from splitbrain.base.blocking_calls import call
 from splitbrain.base.errors import PlanError
 from splitbrain.harness import products as sb
-from splitbrain.history.circumstances import ClusterStatus
 from splitbrain.interfaces.protocols import Cluster
+from splitbrain.observations.circumstances import ClusterStatus
 from splitbrain.plan import Plan
 from splitbrain.system_under_test import etcd
 from splitbrain.system_under_test.kubernetes_client import (

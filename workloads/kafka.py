@@ -16,9 +16,9 @@ from splitbrain import generator as gen
 from splitbrain.checkers.core.protocol import Checker
 from splitbrain.checkers.delivery.kafka import LogConsistency
 from splitbrain.checkers.delivery.offsets import OffsetConsistency
+from splitbrain.formats.infer_model import KAFKA_KEYS
 from splitbrain.generator import Context, Generator, Pending
 from splitbrain.history import Header
-from splitbrain.history.infer_model import KAFKA_KEYS
 from splitbrain.history.op import Op
 from splitbrain.interfaces.clients import LARGE_VALUE, SLOW_REQUEST
 from splitbrain.interfaces.protocols import Option

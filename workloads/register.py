@@ -20,11 +20,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Final
 
+from splitbrain.formats.validate import is_pair
 from splitbrain.generator import BUSY, Context, Generator, Pending
 from splitbrain.history import Header
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.history.reasons import Reason
-from splitbrain.history.validate import is_pair
 from splitbrain.interfaces.clients import LARGE_VALUE, SLOW_REQUEST, VALUE_BYTES_MAX
 from splitbrain.interfaces.protocols import Client, Option
 from splitbrain.plan import Plan

@@ -19,9 +19,9 @@ from pathlib import Path
 import msgspec
 
 from splitbrain.checkers.core.protocol import Budget
+from splitbrain.formats.reader import read_history
 from splitbrain.harness.analysis.suites import suite_of
 from splitbrain.history.op import Op
-from splitbrain.history.reader import read_history
 
 KEYS = [f"k{number}" for number in range(10)]
 WATCHERS = range(5)

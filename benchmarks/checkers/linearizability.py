@@ -36,7 +36,7 @@ from pathlib import Path
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.core.recheck import verify
-from splitbrain.history.reader import read_history
+from splitbrain.formats.reader import read_history
 imported = time.process_time()
 history = read_history(Path(sys.argv[1]))
 read = time.process_time()

@@ -33,9 +33,9 @@ from splitbrain.checkers.core.recheck import verify
 from splitbrain.checkers.datatypes import ExactlyOnce, FencedLock, LinearizableCounter, SetFull
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.staleness import Staleness
+from splitbrain.formats.reader import read_history
 from splitbrain.history import Header
 from splitbrain.history.op import Op
-from splitbrain.history.reader import read_history
 
 STALENESS = "staleness"
 UPDATES = ("enqueue", "push", "add", "remove")

@@ -24,7 +24,7 @@ import msgspec
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.transactions import Transactions
 from splitbrain.checkers.transactions.column_reader import read_transactions
-from splitbrain.history.reader import read_history
+from splitbrain.formats.reader import read_history
 from splitbrain.randomness.streams import Random, Streams
 
 UNIQUE = 0

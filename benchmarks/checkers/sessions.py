@@ -35,9 +35,9 @@ from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.core.recheck import verify
 from splitbrain.checkers.sessions import Causal, CausalConvergent, Pram, ReadYourWrites, Sequential, Sessions
 from splitbrain.checkers.staleness import Staleness
+from splitbrain.formats.reader import read_history
 from splitbrain.history import Header, History
 from splitbrain.history.op import Op
-from splitbrain.history.reader import read_history
 
 SESSIONS = 50
 KEYS = 200

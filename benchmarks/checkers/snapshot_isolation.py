@@ -26,7 +26,7 @@ from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.core.recheck import verify
 from splitbrain.checkers.transactions import Transactions
 from splitbrain.checkers.transactions.column_reader import read_transactions
-from splitbrain.history.reader import read_history
+from splitbrain.formats.reader import read_history
 
 LENGTHS = (25_000, 100_000)
 ROUNDS = 3

@@ -25,7 +25,7 @@ from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.core.recheck import verify
 from splitbrain.checkers.transactions import Transactions
 from splitbrain.checkers.transactions.column_reader import read_transactions
-from splitbrain.history.reader import read_history
+from splitbrain.formats.reader import read_history
 from splitbrain.randomness.streams import Streams
 
 LENGTHS = (10_000, 100_000, 500_000, 1_000_000, 2_000_000)

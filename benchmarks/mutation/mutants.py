@@ -17,14 +17,14 @@ from typing import Any
 
 ROOT = Path(__file__).resolve().parents[2]
 AREAS = {
-    "recorder and interpreter": "history/recorder.py history/responses.py harness/runs/interpreter/*.py",
-    "readers": """history/reader.py history/fields.py history/normalize.py history/outcomes.py history/validate.py
-        history/columnar.py history/json_lines.py history/writer.py history/foreign/*.py""",
+    "recorder and interpreter": "formats/recorder.py formats/responses.py harness/runs/interpreter/*.py",
+    "readers": """formats/reader.py formats/fields.py formats/normalize.py formats/outcomes.py formats/validate.py
+        formats/columnar.py formats/json_lines.py formats/writer.py formats/foreign/*.py""",
     "clients": """harness/products/key_value.py harness/products/sql.py harness/clients/http_client.py
         harness/clients/http_conditions.py harness/clients/program.py harness/clients/primaries.py
         system_under_test/by_url/*.py system_under_test/*_client.py""",
     "evidence of faults": """harness/faults/fault.py harness/faults/nemesis.py harness/faults/partition.py
-        harness/faults/clock.py harness/faults/process.py harness/faults/encounters.py history/faults.py""",
+        harness/faults/clock.py harness/faults/process.py harness/faults/encounters.py observations/faults.py""",
     "verifiers": "checkers/certificates/*.py checkers/core/recheck.py",
     "analysis": "harness/analysis/*.py harness/health/requirements.py harness/health/missing_data.py",
     "exit codes of campaigns": """harness/campaigns/tally.py harness/campaigns/nightly/campaign.py
@@ -56,7 +56,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--sample", type=int, default=300, help="number of mutants (default: %(default)s)")
     parser.add_argument("--seed", type=int, default=random.randrange(10**6), help="selects the sample")
-    parser.add_argument("--only", metavar="PATTERN", help="mutate these files instead, such as 'history/*.py'")
+    parser.add_argument("--only", metavar="PATTERN", help="mutate these files instead, such as 'formats/*.py'")
     parser.add_argument("--tests", default=TESTS, help="paths of the tests to run, separated by spaces")
     parser.add_argument("--seconds", default="60", help="CPU time for the tests of a mutant (default: %(default)s)")
     parser.add_argument("--jobs", default=str(os.cpu_count()), help="number of mutants to test in parallel")

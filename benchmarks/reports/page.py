@@ -23,9 +23,9 @@ from typing import Any
 import msgspec
 import numpy as np
 
+from splitbrain.formats.reader import read_history
 from splitbrain.harness.publishing.html_reports import write_history_report
 from splitbrain.history import History
-from splitbrain.history.reader import read_history
 from splitbrain.reports.counterexample import CounterexampleSources, build_counterexample
 from splitbrain.verdicts.fault_facts import find_facts
 from splitbrain.verdicts.result import Counts, FaultEvidence, Result

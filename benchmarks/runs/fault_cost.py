@@ -21,8 +21,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from statistics import fmean
 
-from splitbrain.history.faults import FaultWindow, fault_windows
-from splitbrain.history.reader import read_history
+from splitbrain.formats.reader import read_history
+from splitbrain.observations.faults import FaultWindow, fault_windows
 
 KINDS = ("partition", "clock-skew")
 RATIO_MAX = 1 / 3

@@ -16,11 +16,11 @@ import time
 from pathlib import Path
 
 from splitbrain.base import clock
+from splitbrain.formats.recorder import Recorder
 from splitbrain.generator import clients, limit, repeat
 from splitbrain.harness.runs.interpreter import Interpreter
 from splitbrain.history.header import Header
 from splitbrain.history.op import Op
-from splitbrain.history.recorder import Recorder
 from splitbrain.randomness.streams import Streams
 
 

@@ -17,7 +17,7 @@ from pathlib import Path
 import bson
 
 from splitbrain.archive.store import Run
-from splitbrain.history.reader import read_history
+from splitbrain.formats.reader import read_history
 from splitbrain.workloads.read_back import WRITE_ONCE
 
 

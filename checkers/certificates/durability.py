@@ -36,8 +36,8 @@ from splitbrain.checkers.certificates import Checks
 from splitbrain.checkers.certificates.accesses import Accesses, TracedAccess, accesses_of
 from splitbrain.checkers.certificates.events import NEVER, group, json_of
 from splitbrain.history import History
-from splitbrain.history.faults import fault_windows
 from splitbrain.history.op import FINAL_READS_TIMED_OUT, NEMESIS, OBSERVATIONS
+from splitbrain.observations.faults import fault_windows
 from splitbrain.verdicts.verdict import Anomaly, Verdict
 
 NODE_CHANGES_MIN: Final = 10

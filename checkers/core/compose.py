@@ -27,8 +27,8 @@ from splitbrain.checkers.core.verdict_facts import (
     build_unknown_verdict,
     with_proven,
 )
+from splitbrain.formats.validate import MODELS
 from splitbrain.history import Header, History
-from splitbrain.history.validate import MODELS
 from splitbrain.verdicts.verdict import Verdict
 
 

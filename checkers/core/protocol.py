@@ -7,8 +7,8 @@ from dataclasses import KW_ONLY, dataclass, field
 from typing import Final, Protocol, get_args
 
 from splitbrain.base import deadline
+from splitbrain.formats.validate import find_functions
 from splitbrain.history import History
-from splitbrain.history.validate import find_functions
 from splitbrain.verdicts.verdict import AnomalyKind, Role, Verdict
 
 SEARCH_HARD_LIMIT: Final = 1.1

@@ -22,9 +22,9 @@ from msgspec.structs import replace
 from splitbrain.base import clock
 from splitbrain.checkers.core.compose import check_in_process, is_cooperative
 from splitbrain.checkers.core.protocol import Budget, Checker
+from splitbrain.formats.validate import EventCheck, decode_event_lines, make_op
 from splitbrain.history import Header, History
 from splitbrain.history.op import FINAL_READS, Op
-from splitbrain.history.validate import EventCheck, decode_event_lines, make_op
 from splitbrain.verdicts.verdict import Anomaly, flatten_verdicts
 
 FIRST_CHECK_EVENTS: Final = 100

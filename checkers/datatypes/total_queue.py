@@ -45,8 +45,8 @@ from splitbrain.checkers.core.examples import with_anomalies
 from splitbrain.checkers.core.json_values import to_token
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.wording import add_retry_note, format_name, format_times, format_value
+from splitbrain.formats.infer_model import DRAIN
 from splitbrain.history import History
-from splitbrain.history.infer_model import DRAIN
 from splitbrain.history.op import FINAL_READS, FINAL_READS_TIMED_OUT, process_name
 from splitbrain.history.operations import FAIL, NEVER, OK
 from splitbrain.verdicts.hierarchy import AT_LEAST_ONCE, EXACTLY_ONCE
@@ -80,7 +80,7 @@ class ExactlyOnce:
                 checker=name,
                 answer="unknown",
                 summary="Drains must be expanded into dequeues first.",
-                reason="the history has drains; splitbrain.history.drains expands them into dequeues.",
+                reason="the history has drains; splitbrain.formats.drains expands them into dequeues.",
             )
 
         keys = group_by_key(history, frozenset({"enqueue", "dequeue"}))

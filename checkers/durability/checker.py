@@ -59,9 +59,9 @@ from splitbrain.checkers.core.protocol import REGISTER_MODELS, Budget, CheckerIn
 from splitbrain.checkers.core.wording import format_key, format_plain, format_version
 from splitbrain.checkers.durability.missed_writes import KeyAccess, MissedWrite, MissedWrites, Rank, ValueRead
 from splitbrain.history import History, Operations
-from splitbrain.history.faults import fault_windows
 from splitbrain.history.op import FINAL_READS, FINAL_READS_TIMED_OUT, OBSERVATIONS, Version
 from splitbrain.history.operations import FAIL, INFO, NEVER, OK
+from splitbrain.observations.faults import fault_windows
 from splitbrain.verdicts.verdict import MISSED_WRITES, Anomaly, Verdict
 
 KEYS_NAMED_MAX: Final = 5

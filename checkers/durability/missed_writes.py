@@ -14,9 +14,9 @@ import numpy.typing as npt
 
 from splitbrain.checkers.core.json_values import Token
 from splitbrain.history import History
-from splitbrain.history.faults import fault_windows
 from splitbrain.history.op import OBSERVATIONS, Version
 from splitbrain.history.operations import OK
+from splitbrain.observations.faults import fault_windows
 
 Rank = tuple[int, int]
 """Orders the values and writes of one key: a value came before every write with a higher rank."""

@@ -40,7 +40,7 @@ from splitbrain.checkers.core.wording import format_key, format_plain, format_ve
 from splitbrain.checkers.staleness.samples import Samples, collect_samples
 from splitbrain.checkers.staleness.zones import FOREVER, KeyZones
 from splitbrain.history import History
-from splitbrain.history.faults import fault_windows
+from splitbrain.observations.faults import fault_windows
 from splitbrain.verdicts.verdict import Anomaly, Verdict
 
 PARTS_MAX: Final = 50

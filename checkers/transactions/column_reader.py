@@ -36,16 +36,16 @@ from splitbrain.checkers.transactions.table import (
     find_offsets,
     tabulate_history,
 )
+from splitbrain.formats.columnar import find_completions
+from splitbrain.formats.fields import HarmlessFields
+from splitbrain.formats.json_lines import JsonLines
+from splitbrain.formats.normalize import TimeCheck, is_in_order
+from splitbrain.formats.reader import describe_truncation, drop_truncated_line
+from splitbrain.formats.validate import MODELS, MalformedError
 from splitbrain.history import Header, History
-from splitbrain.history.columnar import find_completions
 from splitbrain.history.events import Events, decode_ops
-from splitbrain.history.fields import HarmlessFields
-from splitbrain.history.json_lines import JsonLines
-from splitbrain.history.normalize import TimeCheck, is_in_order
 from splitbrain.history.op import NEMESIS, Op, Version, to_text
 from splitbrain.history.operations import FAIL, INFO, NEVER, OK, Interner, Operations
-from splitbrain.history.reader import describe_truncation, drop_truncated_line
-from splitbrain.history.validate import MODELS, MalformedError
 
 BLOCK_BYTES: Final = 1 << 17
 """The objects of such a block fit into the CPU's cache, and one event is quickly decoded again."""

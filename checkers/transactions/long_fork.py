@@ -29,8 +29,8 @@ from splitbrain.checkers.core.json_values import to_token
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.checkers.core.verdict_builders import build_verdict, record_anomaly
 from splitbrain.checkers.core.wording import format_value
+from splitbrain.formats.validate import has_micro_ops
 from splitbrain.history import History
-from splitbrain.history.validate import has_micro_ops
 from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 
 MicroOp = Sequence[Any]

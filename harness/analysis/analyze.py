@@ -20,7 +20,7 @@ from splitbrain.harness.health.availability import Availability
 from splitbrain.harness.health.corrupt_values import check_integrity
 from splitbrain.harness.health.statistics import Statistics
 from splitbrain.history import History
-from splitbrain.history.fault_effects import assess_faults
+from splitbrain.observations.fault_effects import assess_faults
 from splitbrain.plan import Thresholds
 from splitbrain.verdicts.result import Result
 

@@ -34,9 +34,9 @@ from splitbrain.checkers.core.verdict_facts import build_failure_verdict, build_
 from splitbrain.checkers.core.wording import format_key
 from splitbrain.harness.analysis.verification import verify_verdicts
 from splitbrain.history import Header, History
-from splitbrain.history.fault_effects import assess_faults
-from splitbrain.history.faults import FaultWindow
 from splitbrain.history.parts import Part, Parts
+from splitbrain.observations.fault_effects import assess_faults
+from splitbrain.observations.faults import FaultWindow
 from splitbrain.verdicts.verdict import (
     CHECKER_FAILURES,
     UNDECIDED_KEYS_MAX,

@@ -15,12 +15,12 @@ from splitbrain.checkers.core.compose import is_cooperative
 from splitbrain.checkers.core.protocol import Checker
 from splitbrain.checkers.core.untimed import adapt_to_event_order
 from splitbrain.checkers.models import is_model
+from splitbrain.formats.infer_model import guess_model
+from splitbrain.formats.validate import MODELS, advise_names
 from splitbrain.harness.analysis import suites
 from splitbrain.harness.analysis.models import reject_ignored_options, warn_of_ignored_options
 from splitbrain.harness.analysis.options import CheckOptions, parse_session_definition
 from splitbrain.history import Header, History
-from splitbrain.history.infer_model import guess_model
-from splitbrain.history.validate import MODELS, advise_names
 
 
 def choose_checkers(history: History, options: CheckOptions) -> list[Checker]:

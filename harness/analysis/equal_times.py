@@ -17,8 +17,8 @@ from splitbrain.base import registry
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.harness.analysis.results import build_history_result
 from splitbrain.history import History
-from splitbrain.history.fault_effects import assess_faults
 from splitbrain.history.ties import Ties
+from splitbrain.observations.fault_effects import assess_faults
 from splitbrain.verdicts.result import Result
 from splitbrain.verdicts.verdict import Verdict, withdraw_result
 

@@ -19,8 +19,8 @@ from splitbrain.harness.health.log_pattern import LOG_PATTERN
 from splitbrain.harness.health.node_exemptions import END_OF_RUN, Exemption, leaves_no_majority, may_stay_down, to_ns
 from splitbrain.harness.health.recovery import LIVENESS
 from splitbrain.history import History
-from splitbrain.history.faults import FaultWindow
-from splitbrain.history.servers import STABILITY, Servers
+from splitbrain.observations.faults import FaultWindow
+from splitbrain.observations.servers import STABILITY, Servers
 from splitbrain.verdicts.anomalies import count_findings, number_anomalies
 from splitbrain.verdicts.hierarchy import EVENTUAL
 from splitbrain.verdicts.result import Finding

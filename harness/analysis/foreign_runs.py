@@ -15,12 +15,12 @@ import msgspec
 
 from splitbrain.base.errors import UsageError
 from splitbrain.base.output import escape_line
+from splitbrain.formats.foreign import LOG, RESULTS, Directory, list_first_values, read_directory
+from splitbrain.formats.reader import find_run_directory
+from splitbrain.formats.validate import quote_value
 from splitbrain.harness.analysis.suites import is_transactional
 from splitbrain.history import History
-from splitbrain.history.foreign import LOG, RESULTS, Directory, list_first_values, read_directory
 from splitbrain.history.op import encode_canonical
-from splitbrain.history.reader import find_run_directory
-from splitbrain.history.validate import quote_value
 from splitbrain.verdicts.anomalies import list_anomalies
 from splitbrain.verdicts.result import Result
 

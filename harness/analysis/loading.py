@@ -11,15 +11,15 @@ from splitbrain.base.deadline import DeadlineExceeded, deadline_after
 from splitbrain.base.errors import BudgetError
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.models import is_model
+from splitbrain.formats.drains import expand_drains
+from splitbrain.formats.fields import parse_names
+from splitbrain.formats.infer_model import DRAIN
+from splitbrain.formats.json_lines import JsonLines
+from splitbrain.formats.reader import read_history
 from splitbrain.harness.analysis import suites
 from splitbrain.harness.analysis.models import with_usual_level_name
 from splitbrain.harness.analysis.options import CheckOptions
 from splitbrain.history import Header, History
-from splitbrain.history.drains import expand_drains
-from splitbrain.history.fields import parse_names
-from splitbrain.history.infer_model import DRAIN
-from splitbrain.history.json_lines import JsonLines
-from splitbrain.history.reader import read_history
 
 P = ParamSpec("P")
 T = TypeVar("T")

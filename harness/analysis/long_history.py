@@ -20,6 +20,8 @@ import numpy as np
 from splitbrain.checkers.core.protocol import Budget, Checker, CheckerInfo
 from splitbrain.checkers.core.symptoms import with_symptoms
 from splitbrain.checkers.core.verdict_facts import build_unknown_verdict, with_checker_info
+from splitbrain.formats.blocks import BlockReader, NeedsWholeFileError
+from splitbrain.formats.reader import find_history_file, find_run_directory, translate_faults
 from splitbrain.harness.analysis.by_key import (
     SEQUENTIAL_POOL,
     Keyed,
@@ -37,14 +39,12 @@ from splitbrain.harness.health.activity import Activity, count_errors, find_most
 from splitbrain.harness.health.corrupt_values import check_integrity
 from splitbrain.harness.health.statistics import Statistics, build_count_verdict
 from splitbrain.history import History
-from splitbrain.history.blocks import BlockReader, NeedsWholeFileError
 from splitbrain.history.events import EventSubset, shift_times
-from splitbrain.history.fault_effects import assess_faults
-from splitbrain.history.faults import FaultWindow
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.history.parts import PART_MEMORY_PER_BYTE, Parts, estimate_mebibytes
-from splitbrain.history.reader import find_history_file, find_run_directory, translate_faults
 from splitbrain.history.reasons import Reason
+from splitbrain.observations.fault_effects import assess_faults
+from splitbrain.observations.faults import FaultWindow
 from splitbrain.verdicts.result import Counts, Result
 from splitbrain.verdicts.verdict import Verdict
 

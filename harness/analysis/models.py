@@ -8,9 +8,9 @@ from splitbrain.base.errors import UsageError
 from splitbrain.base.output import warn
 from splitbrain.checkers import models
 from splitbrain.checkers.models import Model
+from splitbrain.formats.validate import find_functions
 from splitbrain.harness.analysis.options import CheckOptions
 from splitbrain.history import History
-from splitbrain.history.validate import find_functions
 from splitbrain.verdicts.hierarchy import level_of
 
 

@@ -13,10 +13,10 @@ import msgspec
 
 from splitbrain.base.errors import UsageError
 from splitbrain.checkers.core.protocol import Checker
+from splitbrain.formats.infer_model import guess_model
+from splitbrain.formats.validate import ASKS, EventCheck, MalformedError, check_header
 from splitbrain.harness.analysis.suites import can_check
 from splitbrain.history import History
-from splitbrain.history.infer_model import guess_model
-from splitbrain.history.validate import ASKS, EventCheck, MalformedError, check_header
 from splitbrain.verdicts.result import Result
 
 Checked = tuple[History, Result]

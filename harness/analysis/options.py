@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from splitbrain.base.errors import HistoryError, UsageError
-from splitbrain.history.files import measure_size, size_of
+from splitbrain.formats.files import measure_size, size_of
+from splitbrain.formats.reader import find_history_file
 from splitbrain.history.parts import MEMORY_PER_BYTE
-from splitbrain.history.reader import find_history_file
 
 if TYPE_CHECKING:
     from splitbrain.checkers.core.protocol import Budget
@@ -80,7 +80,7 @@ class CheckOptions:
         """The uncompressed size of the history; 0 if it cannot be read, which the reader explains.
 
         Raises:
-            HistoryError: It exceeds a limit of `history/files.py`.
+            HistoryError: It exceeds a limit of `formats/files.py`.
         """
         try:
             path = find_history_file(self.path)

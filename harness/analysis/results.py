@@ -15,12 +15,12 @@ from splitbrain.harness.analysis.outcome import Decision, decide, format_guarant
 from splitbrain.harness.analysis.rows import Scope, build_rows
 from splitbrain.harness.health.availability import measure_faults
 from splitbrain.history import History
-from splitbrain.history.circumstances import count_hits, list_circumstances
-from splitbrain.history.clock_readings import list_clock_readings
-from splitbrain.history.faults import FaultWindow
 from splitbrain.history.op import ENDED_EARLY, FINAL_READS, FINAL_READS_TIMED_OUT, INTERRUPTED
 from splitbrain.history.operations import FAIL, INFO, OK, Operations
-from splitbrain.history.servers import find_unready
+from splitbrain.observations.circumstances import count_hits, list_circumstances
+from splitbrain.observations.clock_readings import list_clock_readings
+from splitbrain.observations.faults import FaultWindow
+from splitbrain.observations.servers import find_unready
 from splitbrain.plan import Plan
 from splitbrain.plan.plan import name_system
 from splitbrain.verdicts.anomalies import count_findings, count_symptoms

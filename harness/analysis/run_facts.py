@@ -15,8 +15,8 @@ from splitbrain.harness.health.exits import find_allowed_exits, find_damaged_nod
 from splitbrain.harness.health.log_pattern import PATTERN, LogPattern
 from splitbrain.harness.health.recorded_run import CoverageRequirement
 from splitbrain.history import History
-from splitbrain.history.faults import fault_windows
-from splitbrain.history.servers import Servers, exempt_kills, read_servers
+from splitbrain.observations.faults import fault_windows
+from splitbrain.observations.servers import Servers, exempt_kills, read_servers
 from splitbrain.plan import Plan
 from splitbrain.verdicts.verdict import Outcome
 

@@ -20,8 +20,8 @@ from splitbrain.checkers.durability.checker import Durability
 from splitbrain.harness.analysis.exemptions import CheckedRun
 from splitbrain.harness.analysis.findings import EARLY
 from splitbrain.history import History
-from splitbrain.history.failovers import Failover, list_failovers
 from splitbrain.history.op import FINAL_READS, Op
+from splitbrain.observations.failovers import Failover, list_failovers
 from splitbrain.verdicts.result import Finding, Title
 from splitbrain.verdicts.verdict import AnomalyKind, Symptom, SymptomCase, flatten_verdicts
 from splitbrain.workloads.read_back import is_write_once_key

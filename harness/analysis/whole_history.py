@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from splitbrain.checkers.core.protocol import Budget
+from splitbrain.formats.reader import find_run_directory
 from splitbrain.harness.analysis.analyze import analyze
 from splitbrain.harness.analysis.checker_selection import choose_checkers
 from splitbrain.harness.analysis.equal_times import check_with_ties
@@ -26,7 +27,6 @@ from splitbrain.harness.analysis.options import CheckOptions
 from splitbrain.harness.analysis.outcome import REFUTED
 from splitbrain.harness.analysis.suites import create_checkers
 from splitbrain.history import History
-from splitbrain.history.reader import find_run_directory
 from splitbrain.verdicts.result import Result
 
 if TYPE_CHECKING:
@@ -58,8 +58,8 @@ def check_file(options: CheckOptions, budget: Budget) -> tuple[History, Result]:
 
 def _check_foreign_directory(path: Path, options: CheckOptions, budget: Budget) -> tuple[History, Result]:
     """Check another tool's run directory with its test's settings, unless the options override them."""
+    from splitbrain.formats.foreign import read_directory
     from splitbrain.harness.analysis import foreign_runs
-    from splitbrain.history.foreign import read_directory
 
     directory = read_within(budget, path, read_directory, path)
     history = read_within(budget, options.path, load_history, options.path, options, directory.models)

@@ -15,6 +15,7 @@ from splitbrain.base import shutdown, system_files
 from splitbrain.base.errors import BudgetError, HistoryError, SplitbrainError
 from splitbrain.base.output import escape_line
 from splitbrain.base.progress import reporting_to
+from splitbrain.formats.reader import list_histories
 from splitbrain.harness.analysis import suites
 from splitbrain.harness.analysis.options import CheckOptions, parse_session_definition
 from splitbrain.harness.analysis.results import build_unchecked_result
@@ -29,7 +30,6 @@ from splitbrain.harness.cli.check_result import (
 )
 from splitbrain.harness.cli.result_output import build_json, print_result
 from splitbrain.harness.publishing.progress import show_progress
-from splitbrain.history.reader import list_histories
 from splitbrain.interfaces import arguments
 from splitbrain.interfaces.arguments import Parser
 from splitbrain.plan.flags import format_flag

@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Final
 from splitbrain.archive.store import reject_planted_link
 from splitbrain.base.errors import HistoryError, StoreError, UsageError
 from splitbrain.base.output import warn
-from splitbrain.history.fields import Names, parse_names
-from splitbrain.history.reader import find_run_directory, read_history
-from splitbrain.history.writer import write_edn, write_jsonl
+from splitbrain.formats.fields import Names, parse_names
+from splitbrain.formats.reader import find_run_directory, read_history
+from splitbrain.formats.writer import write_edn, write_jsonl
 
 if TYPE_CHECKING:
     from splitbrain.history import History
@@ -62,8 +62,8 @@ def convert(source: Path, target: Path, names: Sequence[str] = ()) -> int:
 
 def _read(source: Path, names: Names) -> History:
     """Read a history. For a run directory of Jepsen, the test's settings go into the header."""
+    from splitbrain.formats.foreign import read_directory
     from splitbrain.harness.analysis.foreign_runs import apply_directory
-    from splitbrain.history.foreign import read_directory
 
     path = find_run_directory(source)
     if path is None:

@@ -16,7 +16,7 @@ from splitbrain.harness.cli.check_result import CheckResult, with_counterexample
 from splitbrain.harness.cli.web_reports import make_directory
 from splitbrain.harness.health.statistics import Statistics
 from splitbrain.harness.publishing.progress import show_progress
-from splitbrain.history.fault_effects import assess_faults
+from splitbrain.observations.fault_effects import assess_faults
 
 
 def check_file(file: Path) -> CheckResult:

@@ -23,9 +23,9 @@ import msgspec
 from splitbrain.base import commands
 from splitbrain.base.redaction import redact, redact_report
 from splitbrain.base.words import shorten_message
+from splitbrain.formats.recorder import redact_error
+from splitbrain.formats.repeated_names import find_repeated_name
 from splitbrain.history.op import Op, Version
-from splitbrain.history.recorder import redact_error
-from splitbrain.history.repeated_names import find_repeated_name
 
 STDIN, STDOUT, STDERR = range(3)
 LINE_BYTES_MAX: Final = 16 << 20

@@ -18,6 +18,7 @@ from collections.abc import Coroutine, Mapping, Sequence
 from typing import Any, Final, Protocol
 
 from splitbrain.base.errors import PlanError, SetupError
+from splitbrain.formats.responses import ResponseCheck
 from splitbrain.harness.clients.choices import insert_values
 from splitbrain.harness.clients.program import (
     GRACE_S,
@@ -31,7 +32,6 @@ from splitbrain.harness.clients.program_check import ClientCheck
 from splitbrain.history.header import Header
 from splitbrain.history.op import Op
 from splitbrain.history.reasons import Reason, find_reason
-from splitbrain.history.responses import ResponseCheck
 from splitbrain.interfaces.clients import VALUE_BYTES_MAX, ClientFactory
 from splitbrain.interfaces.conditions import Condition
 from splitbrain.interfaces.environment_kind import environment_traits

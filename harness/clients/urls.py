@@ -38,12 +38,12 @@ from splitbrain.harness.clients.url_tls import (
     normalize_tls_parameters,
 )
 from splitbrain.harness.faults.catalogue import find_fault
-from splitbrain.history.circumstances import ClusterStatus
 from splitbrain.interfaces.clients import ClientFactory, ReplicaMethod
 from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.interfaces.product_protocol import LOOPBACK, Members, members_at
 from splitbrain.interfaces.protocols import CLIENTS, Cluster, Option
 from splitbrain.interfaces.system import EMPTY, Deployment, combine_roles, query_statuses
+from splitbrain.observations.circumstances import ClusterStatus
 from splitbrain.plan import Plan, Setting
 
 SCHEME: Final = re.compile(r"([A-Za-z][\w+.-]*)://")

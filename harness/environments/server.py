@@ -735,7 +735,7 @@ def main(verb: str, arguments: Sequence[str]) -> int:
 
 
 def _write_note(text: str) -> None:
-    """Add a line to the server's log, with the prefix of `splitbrain/history/log_notes.py`."""
+    """Add a line to the server's log, with the prefix of `splitbrain/observations/log_notes.py`."""
     os.write(1, f"splitbrain: {text}\n".encode())
 
 

@@ -26,12 +26,12 @@ from splitbrain.base.clock import wall_ns
 from splitbrain.base.errors import InfrastructureError, SetupError
 from splitbrain.base.passwords import make_password
 from splitbrain.base.shell import CANNOT_RUN_STATUSES
-from splitbrain.history.exit_reasons import find_exit_reason
-from splitbrain.history.log_notes import NOTE_PREFIX
-from splitbrain.history.servers import CRASHED, Overrun, ServerExit, describe_program, quote_log
 from splitbrain.interfaces.product_protocol import Members, Start, is_listening
 from splitbrain.interfaces.protocols import Cluster, Net, ProcessState
 from splitbrain.interfaces.system import Deployment
+from splitbrain.observations.exit_reasons import find_exit_reason
+from splitbrain.observations.log_notes import NOTE_PREFIX
+from splitbrain.observations.servers import CRASHED, Overrun, ServerExit, describe_program, quote_log
 from splitbrain.plan.groups import REPLICAS
 
 Action = Literal["kill", "stop", "pause", "resume"]

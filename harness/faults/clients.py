@@ -27,8 +27,8 @@ from splitbrain.harness.faults.fault import (
     sample_log_uniform,
 )
 from splitbrain.harness.faults.targets import DEPENDENCIES, ClusterView, list_dependencies, resolve
-from splitbrain.history.faults import EXCHANGES
 from splitbrain.interfaces.protocols import CLIENTS, InterceptsConnections
+from splitbrain.observations.faults import EXCHANGES
 from splitbrain.verdicts.fault_facts import Verbs
 
 SHARES: Final = (0.1, 0.4)

@@ -26,8 +26,8 @@ from splitbrain.harness.faults.fault import (
     on_each_node,
     sample_log_uniform,
 )
-from splitbrain.history.faults import KILLED_TO_HEAL
 from splitbrain.interfaces.protocols import TRACER, BreaksDisks, Disks, FindsUsedFiles, OutlastsCrashes, Processes
+from splitbrain.observations.faults import KILLED_TO_HEAL
 from splitbrain.randomness.streams import Streams
 from splitbrain.verdicts.fault_facts import STARTS_AGAIN, Damage, Verbs
 

@@ -10,7 +10,7 @@ The same applies if the count is unknown, and the fault has no other evidence.
 
 A *bystander* is a service that clients do not call and faults do not target. It may be on the path of every request, or
 only collect metrics. If all packets that met a fault were from or to one, the event has `"only_bystanders": true`, and
-`history/fault_effects.py` checks whether the fault affected the clients.
+`observations/fault_effects.py` checks whether the fault affected the clients.
 
 Limitations: overlapping link faults share one count. If a server is down when the fault is healed, the fault may have
 killed it, so a count of zero is not reported.
@@ -24,8 +24,8 @@ from typing import Any, Final, NamedTuple, Protocol, runtime_checkable
 
 from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.faults.fault import on_each_node
-from splitbrain.history.faults import ONLY_BYSTANDERS
 from splitbrain.interfaces.protocols import Cluster
+from splitbrain.observations.faults import ONLY_BYSTANDERS
 
 GRACE_S: Final = 1.0
 

@@ -26,8 +26,8 @@ import msgspec
 
 from splitbrain.base.errors import PlanError
 from splitbrain.harness.faults.targets import GROUP_TARGETS, ClusterView, resolve
-from splitbrain.history.circumstances import ClusterStatus
 from splitbrain.interfaces.protocols import POWER_OFF, Cluster, Link, RunsPrograms
+from splitbrain.observations.circumstances import ClusterStatus
 from splitbrain.plan import Plan
 from splitbrain.plan.script import PlannedFault
 from splitbrain.randomness.streams import Random

@@ -33,11 +33,11 @@ from typing import Any, Final
 
 from splitbrain.base.errors import InfrastructureError, SplitbrainError
 from splitbrain.harness.faults.shards import Shards
-from splitbrain.history.circumstances import ClusterStatus
 from splitbrain.history.functions import may_write
 from splitbrain.history.op import CLAIMS, LEADER_SEEN, NEMESIS, Op, encode_canonical
-from splitbrain.history.profile import INFERRED
 from splitbrain.interfaces.protocols import Cluster, Link, ObservesNodes, ReadsFilters, Traffic
+from splitbrain.observations.circumstances import ClusterStatus
+from splitbrain.observations.profile import INFERRED
 from splitbrain.verdicts.fault_facts import find_facts
 
 FindClusterStatus = Callable[[], Awaitable[ClusterStatus]]

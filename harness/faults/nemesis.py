@@ -24,11 +24,11 @@ from splitbrain.harness.faults.partition import Partition
 from splitbrain.harness.faults.phases import NodePhases
 from splitbrain.harness.faults.runner import FaultRunner
 from splitbrain.harness.faults.targets import NO_ROLES, SPARED, VOTER, ClusterView, needs_leader, resolve_links
-from splitbrain.history.circumstances import LEADER, LEASE_HOLDER, OLD_LEADER, ClusterStatus, Shard
-from splitbrain.history.faults import NOTHING_TO_HEAL
-from splitbrain.history.holders import LOCK_HOLDER
 from splitbrain.history.op import Op, build_fault_op
 from splitbrain.interfaces.protocols import Cluster, Link, RunsPrograms, TearsWrites
+from splitbrain.observations.circumstances import LEADER, LEASE_HOLDER, OLD_LEADER, ClusterStatus, Shard
+from splitbrain.observations.faults import NOTHING_TO_HEAL
+from splitbrain.observations.holders import LOCK_HOLDER
 from splitbrain.plan import Plan
 from splitbrain.plan.script import SAME_NODE, PlannedFault, split_target
 from splitbrain.randomness.streams import Streams

@@ -21,8 +21,8 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from splitbrain.harness.faults.fault import Evidence, Nodes, on_each_node
-from splitbrain.history.faults import CUT_SHORT
 from splitbrain.history.op import NEMESIS, Op
+from splitbrain.observations.faults import CUT_SHORT
 from splitbrain.plan.script import CATCH_UP, SERVING, START, PlannedFault
 
 RETURN_S: Final = 4.0

@@ -22,7 +22,6 @@ from splitbrain.harness.faults.fault import (
     on_each_node,
     repeat_until_healed,
 )
-from splitbrain.history.faults import FILE_DAMAGE
 from splitbrain.interfaces.protocols import (
     Disks,
     PowerLoss,
@@ -31,6 +30,7 @@ from splitbrain.interfaces.protocols import (
     StopsProcesses,
     TearsWrites,
 )
+from splitbrain.observations.faults import FILE_DAMAGE
 from splitbrain.verdicts.fault_facts import STARTS_AGAIN, Verbs
 
 UPTIME_S: Final = (0.2, 1.5)

@@ -22,7 +22,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Set
 from itertools import count
 
-from splitbrain.history.circumstances import Shard
+from splitbrain.observations.circumstances import Shard
 
 
 class Shards:

@@ -19,9 +19,9 @@ from typing import Final
 from msgspec.structs import replace
 
 from splitbrain.base.errors import PlanError, suggest_name
-from splitbrain.history.circumstances import LEASE_HOLDER, OLD_LEADER
-from splitbrain.history.holders import LOCK_HOLDER
 from splitbrain.interfaces.protocols import Link
+from splitbrain.observations.circumstances import LEASE_HOLDER, OLD_LEADER
+from splitbrain.observations.holders import LOCK_HOLDER
 from splitbrain.plan.groups import APPLICATION, COORDINATOR
 from splitbrain.plan.plan import AUTO_TARGET, Plan
 from splitbrain.plan.script import SAME_NODE, PlannedFault, split_target
@@ -246,7 +246,7 @@ def resolve(
     - "voter": the first follower that no other fault has affected.
     - "spared": a voter that the first fault of the scenario did not target; else any voter.
     - "old-leader": the previous leader that the nemesis saw.
-    - "lock-holder": the node that serves the client with the lock (`splitbrain.history.holders`).
+    - "lock-holder": the node that serves the client with the lock (`splitbrain.observations.holders`).
     - "lease-holder": the second leader of a system that has one (`System.has_lease`).
 
     Args:

@@ -48,10 +48,10 @@ from splitbrain.harness.health.statistics import (
     measure_unavailability,
 )
 from splitbrain.history import History
-from splitbrain.history.access import find_reads
-from splitbrain.history.faults import FaultWindow, fault_windows
 from splitbrain.history.functions import ACCESSES, find_access, is_served
 from splitbrain.history.operations import NEVER, OK, Operations
+from splitbrain.observations.access import find_reads
+from splitbrain.observations.faults import FaultWindow, fault_windows
 from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 
 LISTED_MAX: Final = 1000

@@ -17,8 +17,8 @@ from splitbrain.checkers.core.wording import format_times
 from splitbrain.harness.health.exits import keep_tail
 from splitbrain.harness.health.node_exemptions import find_exit_exemption
 from splitbrain.harness.health.recorded_run import RecordedRun
-from splitbrain.history.faults import FaultWindow
-from splitbrain.history.servers import ServerExit, Servers
+from splitbrain.observations.faults import FaultWindow
+from splitbrain.observations.servers import ServerExit, Servers
 from splitbrain.plan import Plan
 from splitbrain.verdicts.fault_facts import name_fault
 from splitbrain.verdicts.result import CoverageGap

@@ -22,15 +22,15 @@ from splitbrain.harness.health.node_exemptions import (
     may_stay_down,
     to_ns,
 )
-from splitbrain.history.exit_reasons import make_signature
-from splitbrain.history.faults import FaultWindow
-from splitbrain.history.servers import (
+from splitbrain.observations.exit_reasons import make_signature
+from splitbrain.observations.faults import FaultWindow
+from splitbrain.observations.servers import (
     STABILITY,
     ServerExit,
     Servers,
     describe_program,
 )
-from splitbrain.history.upgrades import NodeUpgrade
+from splitbrain.observations.upgrades import NodeUpgrade
 from splitbrain.verdicts.damage import find_earlier_damage, has_damaged
 from splitbrain.verdicts.fault_facts import name_fault
 from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict

@@ -35,9 +35,9 @@ from splitbrain.base.words import format_count
 from splitbrain.checkers.certificates import Checks
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.history import History
-from splitbrain.history.exit_reasons import FATAL_LINES, SEARCHED_LINES, is_stack_frame, make_signature
-from splitbrain.history.log_notes import DROPPED, EXIT_NOTE, NOTE_PREFIX
-from splitbrain.history.servers import CRASHED
+from splitbrain.observations.exit_reasons import FATAL_LINES, SEARCHED_LINES, is_stack_frame, make_signature
+from splitbrain.observations.log_notes import DROPPED, EXIT_NOTE, NOTE_PREFIX
+from splitbrain.observations.servers import CRASHED
 from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 
 LOG_PATTERN: Final = "log-pattern"

@@ -15,11 +15,11 @@ from splitbrain.base.words import format_count, join_words
 from splitbrain.checkers.core.protocol import CheckerInfo
 from splitbrain.checkers.core.verdict_facts import with_checker_info
 from splitbrain.history import History
-from splitbrain.history.faults import FaultWindow
-from splitbrain.history.final_responses import find_final_responses
 from splitbrain.history.functions import may_write
 from splitbrain.history.operations import OK
 from splitbrain.history.reasons import Reason, find_reason
+from splitbrain.observations.faults import FaultWindow
+from splitbrain.observations.final_responses import find_final_responses
 from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 
 LOST_DATA: Final = AnomalyKind(

@@ -13,9 +13,9 @@ from dataclasses import dataclass
 from typing import Any, Final, Literal
 
 from splitbrain.base.words import join_words
-from splitbrain.history.faults import FaultWindow
 from splitbrain.history.functions import ACCESSES
-from splitbrain.history.servers import CLUSTER, ServerExit
+from splitbrain.observations.faults import FaultWindow
+from splitbrain.observations.servers import CLUSTER, ServerExit
 from splitbrain.plan import Plan
 from splitbrain.plan.groups import number_nodes
 

@@ -23,7 +23,7 @@ from typing import Final
 
 from splitbrain.history.functions import FULL
 from splitbrain.history.reasons import Reason, find_reason
-from splitbrain.history.servers import Sample, Series
+from splitbrain.observations.servers import Sample, Series
 
 PROVEN: Final = math.log(1e6)
 SUSPECTED: Final = math.log(1e3)

@@ -22,21 +22,21 @@ from splitbrain.harness.health.recovery_times import (
 )
 from splitbrain.harness.health.traffic import Traffic, collect_traffic
 from splitbrain.history import History, Operations
-from splitbrain.history.access import find_functions
-from splitbrain.history.fault_effects import assess_faults
-from splitbrain.history.faults import FaultWindow
-from splitbrain.history.final_responses import (
+from splitbrain.history.functions import CONSUMER_FUNCTIONS, READ_ONLY, is_read_only
+from splitbrain.history.op import FINAL_READS, Op
+from splitbrain.history.operations import NEVER, OK, UNKNOWN_NODE
+from splitbrain.history.reasons import Reason, find_reason
+from splitbrain.observations.access import find_functions
+from splitbrain.observations.fault_effects import assess_faults
+from splitbrain.observations.faults import FaultWindow
+from splitbrain.observations.final_responses import (
     FinalResponses,
     find_final_responses,
     served_concurrently,
 )
-from splitbrain.history.functions import CONSUMER_FUNCTIONS, READ_ONLY, is_read_only
-from splitbrain.history.op import FINAL_READS, Op
-from splitbrain.history.operations import NEVER, OK, UNKNOWN_NODE
-from splitbrain.history.profile import list_leader_observations, read_shard_leaders
-from splitbrain.history.reasons import Reason, find_reason
-from splitbrain.history.servers import ProbeResult, Series, ServerExit, Servers
-from splitbrain.history.upgrades import NodeUpgrade, find_upgrades
+from splitbrain.observations.profile import list_leader_observations, read_shard_leaders
+from splitbrain.observations.servers import ProbeResult, Series, ServerExit, Servers
+from splitbrain.observations.upgrades import NodeUpgrade, find_upgrades
 from splitbrain.plan import Plan
 from splitbrain.verdicts.result import CoverageGap
 

@@ -60,13 +60,23 @@ from splitbrain.harness.health.recorded_run import (
     RecordedRun,
 )
 from splitbrain.harness.health.recovery_times import HealedPeriod, describe_longest
-from splitbrain.history.exit_reasons import make_signature
-from splitbrain.history.final_responses import HARMLESS_READS, served_concurrently
 from splitbrain.history.functions import ACCESSES
 from splitbrain.history.op import FINAL_READS
 from splitbrain.history.operations import INFO, OK
 from splitbrain.history.reasons import Reason
-from splitbrain.history.servers import CLUSTER, END, LISTENS, READY, Limit, ProbeResult, Sample, Series, find_unready
+from splitbrain.observations.exit_reasons import make_signature
+from splitbrain.observations.final_responses import HARMLESS_READS, served_concurrently
+from splitbrain.observations.servers import (
+    CLUSTER,
+    END,
+    LISTENS,
+    READY,
+    Limit,
+    ProbeResult,
+    Sample,
+    Series,
+    find_unready,
+)
 from splitbrain.verdicts.result import CoverageGap
 from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 

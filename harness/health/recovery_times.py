@@ -7,11 +7,11 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from splitbrain.harness.health import outages
-from splitbrain.history.faults import FaultWindow, fault_windows
 from splitbrain.history.functions import ACCESSES, Access
 from splitbrain.history.op import Op
-from splitbrain.history.servers import Series
-from splitbrain.history.upgrades import NodeUpgrade, find_upgrades
+from splitbrain.observations.faults import FaultWindow, fault_windows
+from splitbrain.observations.servers import Series
+from splitbrain.observations.upgrades import NodeUpgrade, find_upgrades
 
 
 class HealedPeriod(NamedTuple):

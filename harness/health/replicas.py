@@ -22,9 +22,9 @@ from splitbrain.checkers.core.protocol import CheckerInfo
 from splitbrain.checkers.core.verdict_facts import with_checker_info
 from splitbrain.harness.health.node_exemptions import may_stay_down, to_ns
 from splitbrain.history import History
-from splitbrain.history.audits import Audit, Difference
-from splitbrain.history.faults import FaultWindow
-from splitbrain.history.servers import AGREES, Servers
+from splitbrain.observations.audits import Audit, Difference
+from splitbrain.observations.faults import FaultWindow
+from splitbrain.observations.servers import AGREES, Servers
 from splitbrain.verdicts.hierarchy import CONVERGENCE
 from splitbrain.verdicts.result import CoverageGap
 from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict

@@ -42,13 +42,13 @@ from splitbrain.harness.health.recorded_run import (
 )
 from splitbrain.harness.health.recovery import RECOVERY, advise_on_limit
 from splitbrain.harness.health.statistics import OUTAGE_S
-from splitbrain.history.access import find_empty_polls
-from splitbrain.history.circumstances import LEADER
-from splitbrain.history.faults import BRIEF_NS, WITHOUT_PROOF, FaultWindow
 from splitbrain.history.op import DERIVED_CONDITIONS, LEADER_SEEN, Op
 from splitbrain.history.operations import OK
-from splitbrain.history.profile import INFERRED, learn_profile
 from splitbrain.history.reasons import strip_code
+from splitbrain.observations.access import find_empty_polls
+from splitbrain.observations.circumstances import LEADER
+from splitbrain.observations.faults import BRIEF_NS, WITHOUT_PROOF, FaultWindow
+from splitbrain.observations.profile import INFERRED, learn_profile
 from splitbrain.plan.groups import COORDINATOR
 from splitbrain.plan.plan import AUTO_TARGET
 from splitbrain.plan.script import split_target

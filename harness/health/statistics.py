@@ -29,8 +29,8 @@ from numpy.typing import NDArray
 
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
 from splitbrain.history import History, Operations
-from splitbrain.history.access import find_empty_polls
 from splitbrain.history.operations import FAIL, INFO, OK
+from splitbrain.observations.access import find_empty_polls
 from splitbrain.verdicts.verdict import Verdict
 
 IDLE_S: Final = 1.0

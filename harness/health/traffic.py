@@ -22,12 +22,12 @@ from splitbrain.base.memory import gc_paused
 from splitbrain.harness.health import outages
 from splitbrain.harness.health.recovery_times import HealedPeriod, list_healed_periods
 from splitbrain.history.events import intern_strings
-from splitbrain.history.faults import fault_windows
-from splitbrain.history.final_responses import served_concurrently
 from splitbrain.history.functions import READING_MICRO_OPS, UNDOS, WRITES, Access, find_access, is_served
 from splitbrain.history.op import FINAL_READS, NEMESIS, Op
 from splitbrain.history.reasons import Reason
-from splitbrain.history.servers import CLUSTER, Sample, Series
+from splitbrain.observations.faults import fault_windows
+from splitbrain.observations.final_responses import served_concurrently
+from splitbrain.observations.servers import CLUSTER, Sample, Series
 from splitbrain.plan import Plan
 
 

@@ -14,10 +14,10 @@ from splitbrain.harness.health.recorded_run import (
     RecordedRun,
     Rows,
 )
-from splitbrain.history.final_responses import (
+from splitbrain.history.operations import UNKNOWN_NODE
+from splitbrain.observations.final_responses import (
     served_concurrently,
 )
-from splitbrain.history.operations import UNKNOWN_NODE
 from splitbrain.verdicts.result import CoverageGap
 
 VERSION_FAILURES_MIN: Final = 5

@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Any
 from splitbrain.harness.faults.catalogue import (
     find_needs,
 )
-from splitbrain.history.circumstances import ClusterStatus
 from splitbrain.interfaces.clients import ClientFactory
 from splitbrain.interfaces.environment_kind import (
     Environment,
@@ -22,6 +21,7 @@ from splitbrain.interfaces.protocols import (
     Traced,
 )
 from splitbrain.interfaces.system import Deployment
+from splitbrain.observations.circumstances import ClusterStatus
 from splitbrain.plan import Plan
 
 if TYPE_CHECKING:

@@ -38,13 +38,13 @@ from splitbrain.harness.products.placeholders import (
     reject_unknown_ports,
     without_roles,
 )
-from splitbrain.history.circumstances import ClusterStatus
 from splitbrain.interfaces.conditions import Condition, when_set
 from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.interfaces.lifecycle import NORMAL_EXITS
 from splitbrain.interfaces.product_protocol import Address, HasContainer, Image, Members, Node, Start, is_listening
 from splitbrain.interfaces.protocols import Cluster, Option
 from splitbrain.interfaces.system import POLL_S, System
+from splitbrain.observations.circumstances import ClusterStatus
 from splitbrain.plan import Plan
 from splitbrain.plan.flags import format_flag
 from splitbrain.plan.groups import APPLICATION, REPLICAS, SERVER_FIELDS, Group, number_nodes

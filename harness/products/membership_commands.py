@@ -29,8 +29,8 @@ from splitbrain.harness.products.fault_commands import (
     shuffle_followers,
     start_if_exited,
 )
-from splitbrain.history.circumstances import FOLLOWER, LEADER
 from splitbrain.interfaces.product_protocol import is_listening
+from splitbrain.observations.circumstances import FOLLOWER, LEADER
 from splitbrain.plan.plan import MembershipCommands
 
 

@@ -24,8 +24,8 @@ from splitbrain.harness.products.fault_commands import (
     shuffle_followers,
 )
 from splitbrain.harness.products.placeholders import list_roles
-from splitbrain.history.circumstances import FOLLOWER, LEADER, ClusterStatus
-from splitbrain.history.faults import OTHER_SUCCESSOR
+from splitbrain.observations.circumstances import FOLLOWER, LEADER, ClusterStatus
+from splitbrain.observations.faults import OTHER_SUCCESSOR
 from splitbrain.plan.plan import COMMAND_TIMEOUT_S
 from splitbrain.verdicts.fault_facts import Verbs
 

@@ -18,10 +18,10 @@ from splitbrain.base.output import warn
 from splitbrain.checkers import sessions
 from splitbrain.checkers.core.compose import check_in_process
 from splitbrain.checkers.core.protocol import Budget
+from splitbrain.formats.files import digest_of
 from splitbrain.harness.analysis import suites
 from splitbrain.harness.planning.repeat_command import add_directory
 from splitbrain.history import History
-from splitbrain.history.files import digest_of
 from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.interfaces.recording import Recording
 from splitbrain.interfaces.system import Deployment

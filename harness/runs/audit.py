@@ -28,6 +28,7 @@ from msgspec.structs import replace
 
 from splitbrain.base.redaction import redact_report
 from splitbrain.base.words import join_words
+from splitbrain.formats.recorder import Recorder
 from splitbrain.harness.clients.urls import UrlClients
 from splitbrain.harness.health.node_exemptions import may_stay_down
 from splitbrain.harness.planning.test import Test
@@ -50,15 +51,14 @@ from splitbrain.harness.runs.replicas import (
     call_product,
 )
 from splitbrain.harness.runs.unrecorded import UnrecordedClients
-from splitbrain.history.audits import Audit, AuditState, Difference
-from splitbrain.history.faults import FaultWindow, WindowBuilder
 from splitbrain.history.op import AUDITING, NEMESIS, Op
-from splitbrain.history.recorder import Recorder
-from splitbrain.history.servers import find_unready, to_event
 from splitbrain.interfaces.clients import ClientFactory
 from splitbrain.interfaces.lifecycle import Lifecycle
 from splitbrain.interfaces.protocols import ChangesMembers, Cluster
 from splitbrain.interfaces.system import Deployment
+from splitbrain.observations.audits import Audit, AuditState, Difference
+from splitbrain.observations.faults import FaultWindow, WindowBuilder
+from splitbrain.observations.servers import find_unready, to_event
 from splitbrain.plan import Plan
 from splitbrain.verdicts.hierarchy import EVENTUAL
 from splitbrain.workloads.readers import find_read_back_share

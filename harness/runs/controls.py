@@ -7,6 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from splitbrain.archive.store import Run
+from splitbrain.formats.recorder import Recorder
 from splitbrain.harness.faults.leaders import Leaders
 from splitbrain.harness.faults.nemesis import FaultNemesis
 from splitbrain.harness.faults.schedule.script import FaultScript
@@ -16,7 +17,6 @@ from splitbrain.harness.runs.run_clients import RunClients
 from splitbrain.harness.runs.server_watch import ServerWatch
 from splitbrain.history.functions import Access
 from splitbrain.history.op import Op
-from splitbrain.history.recorder import Recorder
 from splitbrain.interfaces.protocols import Cluster
 from splitbrain.plan.script import FileOperation
 

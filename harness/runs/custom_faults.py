@@ -47,8 +47,8 @@ from splitbrain.harness.products.fault_commands import (
     start_if_exited,
 )
 from splitbrain.harness.products.placeholders import list_port_names, list_roles, reject_role_typos, without_roles
-from splitbrain.history.circumstances import FOLLOWER, LEADER
-from splitbrain.history.faults import WITHOUT_PROOF
+from splitbrain.observations.circumstances import FOLLOWER, LEADER
+from splitbrain.observations.faults import WITHOUT_PROOF
 from splitbrain.plan import Plan
 from splitbrain.plan.plan import COMMAND_TABLES, CustomFault, FaultCommands
 from splitbrain.verdicts.fault_facts import Effect, Verbs

@@ -22,8 +22,8 @@ from splitbrain.harness.planning.test import Test
 from splitbrain.harness.runs.controls import Controls
 from splitbrain.harness.runs.deadlines import FINAL_READS_SHARE
 from splitbrain.harness.runs.run_clients import find_unsupported_operations
-from splitbrain.history.final_responses import any_final_read_succeeded
 from splitbrain.history.op import FINAL_READS_TIMED_OUT, NEMESIS, Op
+from splitbrain.observations.final_responses import any_final_read_succeeded
 from splitbrain.plan import Plan
 from splitbrain.plan.script import SAME_NODE, PlannedFault
 

@@ -26,6 +26,7 @@ from splitbrain.base import output, redaction, shutdown, system_files
 from splitbrain.base.errors import BudgetError, HistoryError, SplitbrainError, StoreError, UsageError
 from splitbrain.base.undo_log import FAULT_KINDS, MANUAL, UndoLog, temporary_directory, undo_leftovers
 from splitbrain.checkers.core.protocol import Budget
+from splitbrain.formats.files import digest_of
 from splitbrain.harness.analysis.run_facts import Failure
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
 from splitbrain.harness.faults.catalogue import list_facts
@@ -40,7 +41,6 @@ from splitbrain.harness.runs.monitors.catalogue import choose_monitors
 from splitbrain.harness.runs.monitors.monitor import Monitor
 from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.read_back import read_and_check, result_of_failure
-from splitbrain.history.files import digest_of
 from splitbrain.interfaces.recording import MESSAGES
 from splitbrain.verdicts.fault_facts import FAULTS_FILE, encode_facts
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from splitbrain.base import output
-from splitbrain.history.servers import Servers, read_servers
+from splitbrain.observations.servers import Servers, read_servers
 from splitbrain.verdicts.verdict import Anomaly, Outcome, flatten_verdicts
 
 if TYPE_CHECKING:

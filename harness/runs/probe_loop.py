@@ -23,8 +23,8 @@ from typing import Final, Literal
 from splitbrain.base.redaction import redact
 from splitbrain.harness.health.node_exemptions import find_probe_exemption
 from splitbrain.harness.runs.controls import Controls
-from splitbrain.history.faults import fault_windows
-from splitbrain.history.servers import CLUSTER, Ending, ProbeResult, quote_log, to_event
+from splitbrain.observations.faults import fault_windows
+from splitbrain.observations.servers import CLUSTER, Ending, ProbeResult, quote_log, to_event
 
 Phase = Literal["recover", "quiet", "confirm"]
 

@@ -27,6 +27,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from splitbrain.base.blocking_calls import call_detached
+from splitbrain.formats.recorder import redact_error
 from splitbrain.harness.health import outages
 from splitbrain.harness.health.recorded_run import LEADER_READS
 from splitbrain.harness.health.traffic import Attempt, Traffic, group_by_key
@@ -34,8 +35,7 @@ from splitbrain.harness.runs.controls import Controls
 from splitbrain.history.functions import FUNCTIONS, READING_MICRO_OPS, Access, is_served
 from splitbrain.history.op import Op
 from splitbrain.history.reasons import Reason
-from splitbrain.history.recorder import redact_error
-from splitbrain.history.servers import CLUSTER, Sample, Series
+from splitbrain.observations.servers import CLUSTER, Sample, Series
 
 FIRST_KEY: Final = 2_000_000_000
 """Keys look like those of the workload, in case a client parses them."""

@@ -10,8 +10,8 @@ from msgspec.structs import replace
 
 from splitbrain.base.errors import InfrastructureError
 from splitbrain.harness.runs.probe_loop import PermanentProbeError, Probe
-from splitbrain.history.final_responses import any_final_read_succeeded
-from splitbrain.history.servers import CLUSTER, LISTENS, READY, RUNNING, RUNS, find_unready
+from splitbrain.observations.final_responses import any_final_read_succeeded
+from splitbrain.observations.servers import CLUSTER, LISTENS, READY, RUNNING, RUNS, find_unready
 
 QUIET_SHARE_MIN: Final = 1 / 3
 """The fraction of the quiet period that passes in any cluster. It gives a restarted node time to start an election."""

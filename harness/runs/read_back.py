@@ -8,6 +8,7 @@ from pathlib import Path
 from splitbrain.archive.store import LIMITATIONS_FILE, OMITTED_FILE, Run
 from splitbrain.base.output import escape_unencodable
 from splitbrain.checkers.core.protocol import Budget
+from splitbrain.formats.reader import read_history
 from splitbrain.harness.analysis.analyze import analyze
 from splitbrain.harness.analysis.loading import read_within
 from splitbrain.harness.analysis.results import build_failed_result
@@ -17,7 +18,6 @@ from splitbrain.harness.planning.repeat_command import repeat_command
 from splitbrain.harness.planning.test import Test
 from splitbrain.harness.runs.monitors.catalogue import choose_monitors
 from splitbrain.history import History
-from splitbrain.history.reader import read_history
 from splitbrain.verdicts.result import Result
 
 

@@ -27,12 +27,12 @@ from typing import Any, ClassVar, Final, NamedTuple, Protocol
 from splitbrain.base import system_files
 from splitbrain.base.blocking_calls import call
 from splitbrain.harness.runs.unrecorded import UnrecordedClients
-from splitbrain.history.audits import Difference
 from splitbrain.history.functions import list_micro_ops, may_write
 from splitbrain.history.op import Op, encode_canonical
 from splitbrain.history.scans import WRITES
 from splitbrain.interfaces.clients import ClientFactory
 from splitbrain.interfaces.product_protocol import Digest, Members
+from splitbrain.observations.audits import Difference
 
 READ_REPLICA: Final = "read-replica"
 """The operation by which a client program reads a node's own copy of a key."""

@@ -1,4 +1,4 @@
-"""Monitors the servers of a run, and records its observations in the history (`splitbrain/history/servers.py`).
+"""Monitors the servers of a run, and records its observations in the history (`splitbrain/observations/servers.py`).
 
 After the last fault, it also knows which servers are dead, so that no phase waits for them. A server is dead if it has
 exited and is not started again, or if it exits at every restart although its peers are running.
@@ -17,21 +17,21 @@ import msgspec
 
 from splitbrain.base import redaction
 from splitbrain.base.errors import InfrastructureError, SetupError
+from splitbrain.formats.recorder import Recorder
 from splitbrain.harness.health.node_exemptions import find_exit_exemption, leaves_no_majority
 from splitbrain.harness.planning.test import Test
 from splitbrain.harness.runs.deadlines import QUERY_S, READY_GRACE_S, deadline
-from splitbrain.history.circumstances import ClusterStatus
-from splitbrain.history.faults import fault_windows
 from splitbrain.history.op import Op
-from splitbrain.history.recorder import Recorder
-from splitbrain.history.servers import (
+from splitbrain.interfaces.protocols import Cluster
+from splitbrain.observations.circumstances import ClusterStatus
+from splitbrain.observations.faults import fault_windows
+from splitbrain.observations.servers import (
     RUNNING,
     Overrun,
     ServerExit,
     Servers,
     to_event,
 )
-from splitbrain.interfaces.protocols import Cluster
 
 POLL_S: Final = 0.3
 RESTART_FACTOR: Final = 2.0

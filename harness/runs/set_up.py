@@ -9,6 +9,8 @@ from dataclasses import dataclass, replace
 
 from splitbrain.archive.store import LIMITATIONS_FILE, OMITTED_FILE, Run
 from splitbrain.base.errors import PlanError, SetupError
+from splitbrain.formats.recorder import Recorder
+from splitbrain.formats.responses import ResponseCheck
 from splitbrain.harness.clients.fresh_keys import record_key_prefix
 from splitbrain.harness.clients.urls import is_program
 from splitbrain.harness.faults.leaders import Leaders
@@ -29,13 +31,11 @@ from splitbrain.harness.runs.large_values import list_changes_to_try, measure_la
 from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.run_clients import RunClients, find_unsupported_operations
 from splitbrain.harness.runs.server_watch import ServerWatch
-from splitbrain.history.holders import Holders
 from splitbrain.history.op import DERIVED_CONDITIONS, NEMESIS, Op
-from splitbrain.history.recorder import Recorder
-from splitbrain.history.responses import ResponseCheck
 from splitbrain.interfaces.clients import LARGE_VALUE
 from splitbrain.interfaces.environment_kind import Environment
 from splitbrain.interfaces.protocols import Client, Cluster, MayMissPrograms, Traced
+from splitbrain.observations.holders import Holders
 from splitbrain.plan import Plan
 from splitbrain.plan.script import PlannedFault
 from splitbrain.randomness.streams import Streams

@@ -7,7 +7,7 @@
 Like an operator, it waits for each node to respond before it replaces the next. It does not wait for a partition to
 heal. While a node is being replaced, no fault begins or ends, because that would spoil the fault's evidence.
 
-The history records every step (`history/upgrades.py`). `harness/health/upgrade.py` requires that all nodes were
+The history records every step (`observations/upgrades.py`). `harness/health/upgrade.py` requires that all nodes were
 confirmed, and `harness/health/exits.py` reports a new version that does not start as a violation.
 
 Limitations: steps that follow an upgrade, such as raising a feature version, are not taken.
@@ -28,15 +28,15 @@ from splitbrain.harness.faults.nemesis import FaultNemesis
 from splitbrain.harness.planning.plan_guarantees import may_kill_all
 from splitbrain.harness.planning.test import Test
 from splitbrain.harness.products.custom_server import CustomServer
-from splitbrain.history.circumstances import LEADER
 from splitbrain.history.op import NEMESIS, Op
-from splitbrain.history.servers import ServerExit
-from splitbrain.history.upgrades import NEW, OLD, UPGRADE_OVER, Step, make_upgrade_event
 from splitbrain.interfaces.custom_build import is_directory_path
 from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.interfaces.protocols import Cluster, MayMissPrograms, StopsProcesses
 from splitbrain.interfaces.system import Deployment
 from splitbrain.interfaces.upgrades import is_version
+from splitbrain.observations.circumstances import LEADER
+from splitbrain.observations.servers import ServerExit
+from splitbrain.observations.upgrades import NEW, OLD, UPGRADE_OVER, Step, make_upgrade_event
 from splitbrain.plan import Plan
 from splitbrain.plan.flags import format_flag
 

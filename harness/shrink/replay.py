@@ -11,12 +11,12 @@ import msgspec
 
 from splitbrain.archive.store import Run
 from splitbrain.base.errors import SplitbrainError, UsageError
+from splitbrain.formats.files import digest_of, read_content
 from splitbrain.harness.publishing.counterexamples import list_finished
 from splitbrain.harness.publishing.saving import without_certificates
 from splitbrain.harness.runs.execute import execute, scratch_directory
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.preparation import prepare_test
-from splitbrain.history.files import digest_of, read_content
 from splitbrain.interfaces.recording import Recording
 from splitbrain.reports.traces.chrome_trace import build_chrome_trace
 from splitbrain.reports.traces.full_trace import format_events

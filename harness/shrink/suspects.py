@@ -24,10 +24,10 @@ from splitbrain.harness.faults.targets import (
     SPARED,
     VOTER,
 )
-from splitbrain.history.circumstances import ELECTING, LEADER, LEASE_HOLDER, OLD_LEADER
-from splitbrain.history.faults import FaultWindow, fault_windows
-from splitbrain.history.holders import LOCK_HOLDER
 from splitbrain.history.op import Op
+from splitbrain.observations.circumstances import ELECTING, LEADER, LEASE_HOLDER, OLD_LEADER
+from splitbrain.observations.faults import FaultWindow, fault_windows
+from splitbrain.observations.holders import LOCK_HOLDER
 from splitbrain.plan import Plan
 from splitbrain.plan.script import SAME_NODE, PlannedFault, split_target
 

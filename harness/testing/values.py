@@ -17,13 +17,13 @@ from uuid import UUID  # noqa: TID251 (only the type)
 import numpy as np
 
 from splitbrain.base.errors import UsageError
+from splitbrain.formats.outcomes import TAKES, AmbiguousResultError, OutcomeReader
+from splitbrain.formats.responses import WRITING_MICRO_OPS, ResponseCheck
+from splitbrain.formats.validate import MODELS, EventCheck, quote_value
 from splitbrain.history import Header
 from splitbrain.history.functions import list_micro_ops
 from splitbrain.history.op import Op, encode_canonical
-from splitbrain.history.outcomes import TAKES, AmbiguousResultError, OutcomeReader
 from splitbrain.history.reasons import Reason, strip_code
-from splitbrain.history.responses import WRITING_MICRO_OPS, ResponseCheck
-from splitbrain.history.validate import MODELS, EventCheck, quote_value
 
 _STORES: Final = ("write", "put", "add", "append", "enqueue", "push")
 

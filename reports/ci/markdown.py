@@ -14,7 +14,7 @@ from typing import Final
 
 from splitbrain.base import plugin_files
 from splitbrain.base.words import format_count
-from splitbrain.history.circumstances import PHASES
+from splitbrain.observations.circumstances import PHASES
 from splitbrain.reports.counterexample import Counterexample
 from splitbrain.reports.counterexample.structure import AnomalyGroup
 from splitbrain.reports.coverage import list_guarantee_rows

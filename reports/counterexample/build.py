@@ -21,8 +21,8 @@ from msgspec import ValidationError, convert
 from msgspec.structs import replace
 
 from splitbrain.base.memory import gc_paused
-from splitbrain.history.failovers import list_stale_claims
-from splitbrain.history.upgrades import find_upgrades
+from splitbrain.observations.failovers import list_stale_claims
+from splitbrain.observations.upgrades import find_upgrades
 from splitbrain.plan.plan import Service
 from splitbrain.reports.counterexample.faults import backdate_fault_ends
 from splitbrain.reports.counterexample.nodes import build_node_rows, with_stale_claims

@@ -12,12 +12,12 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from splitbrain.base.words import join_words, shorten_message
+from splitbrain.formats.outcomes import NO_RESPONSE
+from splitbrain.formats.validate import is_pair
 from splitbrain.history import Operations
 from splitbrain.history.op import Version, process_name
 from splitbrain.history.operations import FAIL, NEVER
-from splitbrain.history.outcomes import NO_RESPONSE
 from splitbrain.history.scans import SCANS
-from splitbrain.history.validate import is_pair
 from splitbrain.reports.counterexample.delivery import describe_operation, describe_revision
 from splitbrain.reports.rows import read_status
 from splitbrain.reports.text import (

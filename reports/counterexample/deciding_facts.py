@@ -7,8 +7,8 @@ from itertools import product
 from typing import Final
 
 from splitbrain.base.words import join_words
+from splitbrain.formats.validate import is_pair
 from splitbrain.history import Header, History
-from splitbrain.history.validate import is_pair
 from splitbrain.reports.counterexample.calls import ClientCall, format_call_value, normalize_micro_ops
 from splitbrain.reports.counterexample.examples import AnomalyExample, find_first_fault, written_value
 from splitbrain.reports.counterexample.sources import CheckPrefix

@@ -22,9 +22,9 @@ import numpy as np
 
 from splitbrain.base.deadline import check_deadline
 from splitbrain.history import History, Operations
-from splitbrain.history.faults import fault_windows
 from splitbrain.history.op import AUDITING, LEADER_SEEN, OBSERVATIONS, Op
 from splitbrain.history.operations import Interner
+from splitbrain.observations.faults import fault_windows
 from splitbrain.reports.counterexample.calls import ClientCall, format_call_value, read_call
 from splitbrain.reports.rows import find_rows, list_dependencies
 from splitbrain.reports.text import SENTENCE_LIMIT, format_name, format_pause, sanitize

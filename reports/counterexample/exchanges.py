@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from msgspec import ValidationError, convert
 
 from splitbrain.history import History
-from splitbrain.history.faults import EXCHANGES
+from splitbrain.observations.faults import EXCHANGES
 from splitbrain.plan.plan import HTTP_REFUSED, Fields
 from splitbrain.reports.counterexample.examples import AnomalyExample
 from splitbrain.reports.counterexample.structure import CounterexampleOperation

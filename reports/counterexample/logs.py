@@ -41,7 +41,7 @@ import msgspec
 from splitbrain.base.deadline import check_deadline
 from splitbrain.base.memory import read_bounded
 from splitbrain.history.op import Op
-from splitbrain.history.profile import INFERRED, list_leader_observations, read_shard_leaders
+from splitbrain.observations.profile import INFERRED, list_leader_observations, read_shard_leaders
 from splitbrain.reports.counterexample.skew import NO_SKEW, CorrectedTime, NodeClocks
 from splitbrain.reports.counterexample.sources import LogEvent
 from splitbrain.reports.counterexample.structure import LogLine

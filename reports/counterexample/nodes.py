@@ -17,7 +17,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from splitbrain.history.upgrades import UPGRADE, NodeUpgrade
+from splitbrain.observations.upgrades import UPGRADE, NodeUpgrade
 from splitbrain.reports.counterexample.faults import find_sides
 from splitbrain.reports.counterexample.sources import LogEvent
 from splitbrain.reports.counterexample.structure import LogMark, NodeFault, NodeRow, RoleSpan, State, VersionSpan

@@ -13,8 +13,8 @@ from dataclasses import replace
 from typing import Final
 
 from splitbrain.history import History
-from splitbrain.history.faults import fault_windows
 from splitbrain.history.op import NEMESIS, Op
+from splitbrain.observations.faults import fault_windows
 from splitbrain.reports.counterexample.sources import LogEvent
 
 BEFORE_RESPONSE_NS: Final = 1_000_000

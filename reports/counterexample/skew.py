@@ -26,8 +26,8 @@ from typing import Final, NamedTuple
 from splitbrain.base.deadline import check_deadline
 from splitbrain.base.memory import gc_paused
 from splitbrain.history import History
-from splitbrain.history.clock_readings import ClockReadings, list_clock_readings
-from splitbrain.history.faults import FaultWindow, fault_windows
+from splitbrain.observations.clock_readings import ClockReadings, list_clock_readings
+from splitbrain.observations.faults import FaultWindow, fault_windows
 
 MILLISECOND_NS: Final = 1_000_000
 TOLERANCE_NS: Final = 10 * MILLISECOND_NS

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from splitbrain.history import History
 from splitbrain.history.op import Version
-from splitbrain.history.servers import Overrun
+from splitbrain.observations.servers import Overrun
 from splitbrain.reports.counterexample.structure import LogLine
 
 CheckPrefix = Callable[[int], Collection[str]]

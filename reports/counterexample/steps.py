@@ -28,7 +28,7 @@ import numpy as np
 from splitbrain.base.words import format_count, join_words
 from splitbrain.history import Operations
 from splitbrain.history.operations import OK
-from splitbrain.history.upgrades import NEW, OLD
+from splitbrain.observations.upgrades import NEW, OLD
 from splitbrain.reports.counterexample.calls import ClientCall, describe_call, format_call_value, read_call
 from splitbrain.reports.counterexample.context import Context, is_active_during
 from splitbrain.reports.counterexample.examples import AnomalyExample, written_value

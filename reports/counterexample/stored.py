@@ -12,10 +12,10 @@ import msgspec
 
 from splitbrain.archive.store import Run
 from splitbrain.base.errors import SplitbrainError
+from splitbrain.formats.reader import read_history
 from splitbrain.history import History
-from splitbrain.history.reader import read_history
-from splitbrain.history.servers import read_servers
 from splitbrain.interfaces.environment_kind import environment_traits
+from splitbrain.observations.servers import read_servers
 from splitbrain.reports.counterexample.logs import (
     COMMON_EVENTS,
     LogFile,

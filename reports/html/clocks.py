@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from splitbrain.history import History
-from splitbrain.history.clock_readings import list_clock_readings
+from splitbrain.observations.clock_readings import list_clock_readings
 from splitbrain.reports.text import NAME_LIMIT, sanitize
 
 WIDTH: Final = 1000.0

@@ -25,8 +25,8 @@ from numpy.typing import NDArray
 
 from splitbrain.base.words import format_number
 from splitbrain.history import History, Operations
-from splitbrain.history.access import find_empty_polls, find_reads
 from splitbrain.history.operations import OK, Interner
+from splitbrain.observations.access import find_empty_polls, find_reads
 from splitbrain.reports.html.packing import Blobs
 from splitbrain.reports.rows import has_times
 from splitbrain.reports.text import NAME_LIMIT, format_json, sanitize

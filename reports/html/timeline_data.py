@@ -12,8 +12,8 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from splitbrain.history import History
-from splitbrain.history.faults import fault_windows
 from splitbrain.history.op import Op
+from splitbrain.observations.faults import fault_windows
 from splitbrain.reports.counterexample import Counterexample
 from splitbrain.reports.counterexample.logs import UNTIMED, TimedLogLine
 from splitbrain.reports.counterexample.structure import LogLine

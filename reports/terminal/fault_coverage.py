@@ -5,7 +5,7 @@
 
 A gap is a possible combination of role and phase that no fault hit. A role that was never hit is listed without phases.
 
-`splitbrain.history.circumstances` defines the roles and phases.
+`splitbrain.observations.circumstances` defines the roles and phases.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
 from splitbrain.base.words import format_number
-from splitbrain.history.circumstances import PHASES
+from splitbrain.observations.circumstances import PHASES
 from splitbrain.reports.text import LABEL_LIMIT, WORD_LIMIT, sanitize
 from splitbrain.verdicts.result import FaultEvidence, FaultHits, Result
 

@@ -30,7 +30,7 @@ from rich.text import Text
 from splitbrain.base import output
 from splitbrain.base.words import format_count, format_number, name_services
 from splitbrain.history.op import NEMESIS, Op, process_name
-from splitbrain.history.upgrades import UPGRADE
+from splitbrain.observations.upgrades import UPGRADE
 from splitbrain.plan import Plan
 from splitbrain.plan.plan import name_system
 from splitbrain.reports.terminal.console import make_console

@@ -13,8 +13,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
-from splitbrain.history.faults import fault_windows
 from splitbrain.history.op import NEMESIS, Op
+from splitbrain.observations.faults import fault_windows
 from splitbrain.reports.traces import full_trace
 
 if TYPE_CHECKING:

@@ -21,7 +21,7 @@ from splitbrain.archive.record import Record
 from splitbrain.archive.store import Run
 from splitbrain.base.errors import UsageError
 from splitbrain.base.words import format_abridged
-from splitbrain.history.files import is_packed, open_history
+from splitbrain.formats.files import is_packed, open_history
 from splitbrain.verdicts.verdict import FAILED
 
 NAMED_MAX: Final = 10

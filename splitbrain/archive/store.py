@@ -45,7 +45,7 @@ from splitbrain.base.errors import StoreError, UsageError
 from splitbrain.base.memory import read_bounded
 from splitbrain.base.output import escape_unencodable, warn
 from splitbrain.base.redaction import redact, redact_file
-from splitbrain.history.files import HISTORY, PACKED, pack
+from splitbrain.formats.files import HISTORY, PACKED, pack
 from splitbrain.plan import Plan
 from splitbrain.plan.plan import name_system
 from splitbrain.verdicts.result import Result

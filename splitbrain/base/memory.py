@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import IO, Final
 
 FILE_BYTES_MAX: Final = 128 << 20
-"""The size limit of a file that is read as a whole. Histories have their own limits, in `history/files.py`."""
+"""The size limit of a file that is read as a whole. Histories have their own limits, in `formats/files.py`."""
 _BLOCK_BYTES: Final = 16 << 20
 _FROZEN_BY_PYTHON_MAX = 1_000
 """Python 3.12 counts a few hundred immortal objects as frozen. A call of `gc.freeze` freezes several thousand."""

@@ -1,7 +1,7 @@
-"""Writes and reads histories. The history file is the only link between a run and its checkers.
+"""The data types of a history.
 
-`recorder` writes `history.jsonl` during the run. `reader` reads it, and the files of other tools. `operations` pairs
-invocations with completions in NumPy columns for the checkers, and `faults` finds out when faults were active.
+A `History` is a `Header` and a sequence of events (`Op`). `Operations` pairs invocations with their completions, in
+NumPy columns for the checkers. `splitbrain.formats` reads and writes the files.
 """
 
 from importlib import import_module

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Awaitable, Collection, Mapping, Sequence
 from typing import Any, Final, Literal
 
-from splitbrain.history.circumstances import ClusterStatus
 from splitbrain.history.op import Op
 from splitbrain.interfaces.product_protocol import Digest, Node
 from splitbrain.interfaces.protocols import Client, Cluster
+from splitbrain.observations.circumstances import ClusterStatus
 
 LARGE_VALUE: Final = "large-value"
 """Among a system's operations, this declares support for large string values."""

@@ -19,9 +19,9 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from splitbrain.base.errors import PlanError
-from splitbrain.history.servers import Limit, LimitName
 from splitbrain.interfaces.conditions import CLOCK_FAULTS, FAULTS, Condition
 from splitbrain.interfaces.protocols import Option
+from splitbrain.observations.servers import Limit, LimitName
 from splitbrain.plan.flags import format_flag
 
 DEFAULT_LIMITS_S: Final[Mapping[LimitName, float]] = {"start": 60.0, "recovery": 15.0, "stop": 30.0}

@@ -26,9 +26,9 @@ import msgspec
 
 from splitbrain.base.errors import InfrastructureError
 from splitbrain.history.op import Op
-from splitbrain.history.servers import Overrun, ServerExit
 from splitbrain.interfaces.conditions import Condition
 from splitbrain.interfaces.product_protocol import Image, Members, Node
+from splitbrain.observations.servers import Overrun, ServerExit
 from splitbrain.plan.groups import APPLICATION
 from splitbrain.plan.plan import Service
 from splitbrain.plan.script import FileOperation, Trigger

@@ -28,8 +28,6 @@ from typing import TYPE_CHECKING, Any, Final, Self
 from splitbrain.base import system_files
 from splitbrain.base.blocking_calls import call
 from splitbrain.base.errors import PlanError, SetupError, suggest_name
-from splitbrain.history.circumstances import ClusterStatus
-from splitbrain.history.servers import SERVER
 from splitbrain.interfaces.clients import ClientFactory
 from splitbrain.interfaces.custom_build import CustomBuild, is_directory_path
 from splitbrain.interfaces.lifecycle import Lifecycle
@@ -43,6 +41,8 @@ from splitbrain.interfaces.product_protocol import (
 )
 from splitbrain.interfaces.protocols import Cluster, Option
 from splitbrain.interfaces.upgrades import Upgrades, is_version, parse_version
+from splitbrain.observations.circumstances import ClusterStatus
+from splitbrain.observations.servers import SERVER
 from splitbrain.plan import Plan, Setting
 
 if TYPE_CHECKING:

@@ -77,7 +77,7 @@ class FaultEvidence(msgspec.Struct, frozen=True):
 
 
 class FaultHits(msgspec.Struct, frozen=True):
-    """The number of verified faults per fault type, node role and phase; see `splitbrain.history.circumstances`.
+    """The number of verified faults per fault type, node role and phase; see `splitbrain.observations.circumstances`.
 
     Attributes:
         kind, role, phase: The circumstance.

@@ -13,9 +13,9 @@ from typing import Any, Self
 
 from splitbrain.base.errors import SetupError
 from splitbrain.harness.products import LARGE_VALUE, Lifecycle, Members, Node, Recipe, Start, Status, System
-from splitbrain.history.circumstances import CATCHING_UP_MS, ClusterStatus
 from splitbrain.interfaces.conditions import when_option
 from splitbrain.interfaces.protocols import Client, Cluster, Machine, Option
+from splitbrain.observations.circumstances import CATCHING_UP_MS, ClusterStatus
 
 from .client import StoreClient
 from .configuration import CHOICES, Configuration

@@ -3,9 +3,9 @@
 from pathlib import Path
 from typing import Any
 
+from splitbrain.formats.json_lines import open_json_lines
+from splitbrain.formats.reader import ColumnReader
 from splitbrain.history import Header
-from splitbrain.history.json_lines import open_json_lines
-from splitbrain.history.reader import ColumnReader
 
 
 def read_with(reader: ColumnReader, path: Path, header: Header | None = None) -> Any:

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from splitbrain.archive.store import Run
-from splitbrain.history.files import read_content
+from splitbrain.formats.files import read_content
 
 Json = dict[str, Any]
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-from splitbrain.history.faults import FaultWindow, fault_windows
-from splitbrain.history.reader import read_history
+from splitbrain.formats.reader import read_history
+from splitbrain.observations.faults import FaultWindow, fault_windows
 
 
 def assert_faults_are_proven(result: dict[str, Any]) -> None:

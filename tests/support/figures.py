@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
-from splitbrain.history.faults import FaultWindow, fault_windows
 from splitbrain.history.op import Op
+from splitbrain.observations.faults import FaultWindow, fault_windows
 from splitbrain.verdicts.result import Result
 from splitbrain.verdicts.verdict import results_by_guarantee
 

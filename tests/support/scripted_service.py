@@ -12,11 +12,11 @@ from splitbrain.harness.environments.simulation.environment import SimEnvironmen
 from splitbrain.harness.planning.test import Test
 from splitbrain.harness.runs.execute import execute
 from splitbrain.history.op import Op
-from splitbrain.history.servers import ServerExit
 from splitbrain.interfaces.environment_kind import Environment, environment_traits
 from splitbrain.interfaces.lifecycle import Lifecycle
 from splitbrain.interfaces.protocols import Cluster
 from splitbrain.interfaces.system import System
+from splitbrain.observations.servers import ServerExit
 from splitbrain.plan import Plan
 from splitbrain.plan.script import PlannedFault
 from splitbrain.workloads.register import WORKLOAD

@@ -32,11 +32,11 @@ from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.monitors.try_large_values import TryLargeValues
 from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.harness.runs.set_up import UnreachableClockError
-from splitbrain.history.exit_reasons import make_signature
-from splitbrain.history.faults import FaultWindow, fault_windows
 from splitbrain.history.functions import may_write
 from splitbrain.history.op import ENDED_EARLY, INTERRUPTED, NEMESIS, Op
-from splitbrain.history.profile import Profile, learn_profile
+from splitbrain.observations.exit_reasons import make_signature
+from splitbrain.observations.faults import FaultWindow, fault_windows
+from splitbrain.observations.profile import Profile, learn_profile
 from splitbrain.plan import Plan
 from splitbrain.plan.script import FileOperation, PlannedFault
 from splitbrain.reports.counterexample.stored import EXPERIMENTS_FILE, ExperimentResults

@@ -26,9 +26,9 @@ from splitbrain.harness.health.node_exemptions import find_exit_exemption
 from splitbrain.harness.health.recovery import LIVENESS
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.preparation import prepare_test
-from splitbrain.history.faults import FaultWindow, fault_windows
 from splitbrain.history.operations import OK
-from splitbrain.history.servers import RUNS, STABILITY
+from splitbrain.observations.faults import FaultWindow, fault_windows
+from splitbrain.observations.servers import RUNS, STABILITY
 from splitbrain.plan import Plan
 from splitbrain.plan.script import SAME_NODE, PlannedFault
 from splitbrain.verdicts.verdict import FAILED

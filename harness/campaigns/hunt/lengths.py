@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 from splitbrain.harness.campaigns.hunt.time_use import AWAITING_SERVICE, CHANGING, PHASES
 from splitbrain.harness.faults.schedule.scenarios import ELECTION_S_MIN
-from splitbrain.history.profile import Profile
+from splitbrain.observations.profile import Profile
 from splitbrain.plan.script import SERVING, START
 
 SCENARIOS_MAX: Final = 4

@@ -30,9 +30,9 @@ from splitbrain.harness.planning.test import Test
 from splitbrain.harness.runs.finished import FinishedRun
 from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.harness.runs.provisioning import restart_servers
-from splitbrain.history.faults import FaultWindow
-from splitbrain.history.servers import ProbeResult
 from splitbrain.interfaces.lifecycle import LIMIT_S_MAX, Lifecycle
+from splitbrain.observations.faults import FaultWindow
+from splitbrain.observations.servers import ProbeResult
 from splitbrain.plan import Plan
 from splitbrain.verdicts.hierarchy import CONVERGENCE, EVENTUAL
 from splitbrain.verdicts.result import CoverageGap

@@ -23,9 +23,9 @@ from splitbrain.harness.campaigns.hunt.trials import Trials
 from splitbrain.harness.clients.choices import ChoicePlaceholder, reopen, with_values
 from splitbrain.harness.planning.resolve import can_stop_early
 from splitbrain.harness.planning.test import Test
-from splitbrain.history.profile import Profile
 from splitbrain.interfaces.clients import LARGE_VALUE
 from splitbrain.interfaces.protocols import TRACER
+from splitbrain.observations.profile import Profile
 from splitbrain.plan import Plan
 from splitbrain.plan.plan import Fields
 from splitbrain.plan.script import CATCH_UP, SAME_NODE, SERVING, START, PlannedFault

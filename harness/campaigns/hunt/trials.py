@@ -36,8 +36,8 @@ from splitbrain.harness.faults.schedule.scenarios import (
 )
 from splitbrain.harness.faults.shapes import FROM_COORDINATORS, FROM_REPLICAS
 from splitbrain.harness.faults.targets import GROUP_TARGETS, SPARED, VOTER
-from splitbrain.history.profile import Profile
 from splitbrain.interfaces.options import unprefix_options
+from splitbrain.observations.profile import Profile
 from splitbrain.plan import Plan
 from splitbrain.plan.groups import COORDINATOR
 from splitbrain.plan.script import BRIEF_LAG_WRITES, SAME_NODE, SERVING, PlannedFault

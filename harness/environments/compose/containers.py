@@ -45,10 +45,10 @@ from splitbrain.harness.environments.linux.network import IptablesNet
 from splitbrain.harness.environments.linux.node_image import CHAIN, PROBE_PORT, RECEIVED_PROBES_DIRECTORY
 from splitbrain.harness.environments.linux.rules import LinkFaults
 from splitbrain.harness.faults.connections import Exchange
-from splitbrain.history.servers import KILLED, Limit, Overrun, ServerExit
 from splitbrain.interfaces.product_protocol import Members, members_at
 from splitbrain.interfaces.protocols import Cluster, Link, LinkShape, Net, Processes, ProcessState
 from splitbrain.interfaces.system import Deployment
+from splitbrain.observations.servers import KILLED, Limit, Overrun, ServerExit
 from splitbrain.plan.groups import REPLICAS, Group, map_nodes, number_nodes
 
 WAIT_UNTIL_READY: Final = f"until [ -e {RECEIVED_PROBES_DIRECTORY}/../listening ]; do sleep 0.05; done"

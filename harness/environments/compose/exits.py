@@ -16,8 +16,8 @@ from typing import Any, Final
 from docker import DockerClient
 
 from splitbrain.harness.environments.docker.engine import ENGINE_ERRORS, format_error
-from splitbrain.history.exit_reasons import SEARCHED_LINES, find_exit_reason
-from splitbrain.history.servers import CRASHED, KILLED, ServerExit, quote_log
+from splitbrain.observations.exit_reasons import SEARCHED_LINES, find_exit_reason
+from splitbrain.observations.servers import CRASHED, KILLED, ServerExit, quote_log
 
 LAG_S: Final = 0.5
 """How long the event may take to arrive after the engine reports a container as stopped."""

@@ -8,7 +8,7 @@ import tempfile
 from pathlib import Path
 from typing import Final
 
-from splitbrain.history.log_notes import DROPPED
+from splitbrain.observations.log_notes import DROPPED
 
 LOG_BYTES_MAX: Final = 128 << 20
 

@@ -45,10 +45,10 @@ from splitbrain.harness.environments.linux.host import ContainerOnHost
 from splitbrain.harness.environments.linux.node_image import DATA_DIRECTORY, FILE_CALLS, PYTHON, TRACED, TRACER_STATE
 from splitbrain.harness.environments.linux.volume import DATA, Volume
 from splitbrain.harness.environments.supervised import Action, Files, ProgramExit, SupervisedNode, make_boot_id
-from splitbrain.history.exit_reasons import SEARCHED_LINES
 from splitbrain.interfaces.product_protocol import AdaptsToImage, Image, Start
 from splitbrain.interfaces.protocols import ProcessState
 from splitbrain.interfaces.system import Deployment
+from splitbrain.observations.exit_reasons import SEARCHED_LINES
 from splitbrain.plan.script import NUMBERS
 
 FILES: Final = "/splitbrain"

@@ -13,9 +13,9 @@ from typing import Any, Final
 from splitbrain.harness.environments.simulation.fault_interfaces import SimClocks, SimDisks, SimNet, SimProcesses
 from splitbrain.harness.environments.simulation.loop import SimLoop
 from splitbrain.harness.environments.simulation.node import SimNode
-from splitbrain.history.servers import ServerExit
 from splitbrain.interfaces.protocols import Clocks, Cluster, Disks, Link, Net, Processes, Simulated
 from splitbrain.interfaces.system import Deployment
+from splitbrain.observations.servers import ServerExit
 
 START_SPREAD_NS: Final = 20_000_000
 """Nodes start at random times within this interval."""

@@ -23,8 +23,8 @@ from splitbrain.harness.environments.simulation.disk_failures import DiskFailure
 from splitbrain.harness.environments.simulation.handles import SimTask
 from splitbrain.harness.environments.simulation.loop import SimLoop
 from splitbrain.harness.environments.simulation.process import CURRENT, Process, When
-from splitbrain.history.servers import LAST_LINES, ServerExit, quote_log
 from splitbrain.interfaces.protocols import Disk, Machine, ProcessState
+from splitbrain.observations.servers import LAST_LINES, ServerExit, quote_log
 from splitbrain.randomness.streams import Random
 
 CRASH_AT_EFFECT_PROBABILITY: Final = 0.5

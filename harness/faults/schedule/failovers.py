@@ -33,8 +33,8 @@ from splitbrain.harness.faults.schedule.scenarios import (
     repeat_shuffled,
 )
 from splitbrain.harness.faults.targets import ALL_COORDINATORS, ONE_APPLICATION, ONE_COORDINATOR
-from splitbrain.history.profile import GUESS_S
 from splitbrain.interfaces.lifecycle import Lifecycle
+from splitbrain.observations.profile import GUESS_S
 from splitbrain.plan import Plan
 from splitbrain.plan.groups import APPLICATION, COORDINATOR
 from splitbrain.plan.script import PlannedFault

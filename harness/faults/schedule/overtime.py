@@ -31,7 +31,7 @@ from splitbrain.generator.lift import Next, next_op
 from splitbrain.generator.timing import SECOND_NS, TimeLimit
 from splitbrain.harness.faults.schedule.script import NO_SUCCESSOR
 from splitbrain.history.op import NEMESIS, Op
-from splitbrain.history.upgrades import UPGRADE_OVER
+from splitbrain.observations.upgrades import UPGRADE_OVER
 
 LATE_SHARE: Final = 0.95
 """On real nodes, a fault that starts after this fraction of the time limit needs overtime to last long enough."""

@@ -24,7 +24,7 @@ from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.faults.fault import sample_log_uniform
 from splitbrain.harness.faults.shapes import FROM_COORDINATORS, FROM_REPLICAS, NO_QUORUM
 from splitbrain.harness.faults.targets import ALL_COORDINATORS, DEPENDENCIES, ONE_APPLICATION, ONE_COORDINATOR, VOTER
-from splitbrain.history.profile import GUESS_S
+from splitbrain.observations.profile import GUESS_S
 from splitbrain.plan import Plan
 from splitbrain.plan.groups import APPLICATION, COORDINATOR
 from splitbrain.plan.script import SAME_NODE, START, Cue, PlannedFault, Until

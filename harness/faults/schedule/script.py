@@ -36,10 +36,10 @@ from splitbrain.generator import BUSY, Context, Generator, Pending
 from splitbrain.generator.timing import SECOND_NS
 from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.faults.schedule.pacing import HIDDEN_ELECTION_SHARE, USUAL_OUTAGE_NS, Pace, to_ns
-from splitbrain.history.faults import NOTHING_TO_HEAL
 from splitbrain.history.functions import may_write
 from splitbrain.history.op import AUDITING, LEADER_SEEN, NEMESIS, Op, build_fault_op
 from splitbrain.interfaces.lifecycle import Lifecycle
+from splitbrain.observations.faults import NOTHING_TO_HEAL
 from splitbrain.plan.script import PlannedFault
 
 AWAITING_EVENT: Final = Pending(2**62)

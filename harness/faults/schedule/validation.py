@@ -11,11 +11,11 @@ from splitbrain.harness.faults.schedule.scenarios import find_scenario
 from splitbrain.harness.faults.schedule.triggers import check_triggers
 from splitbrain.harness.faults.shapes import ALL_SHAPES
 from splitbrain.harness.faults.targets import NAMED, validate, validate_end
-from splitbrain.history.circumstances import LEASE_HOLDER
-from splitbrain.history.holders import ACQUIRE, LOCK_HOLDER
 from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.interfaces.lifecycle import LIMIT_S_MAX
 from splitbrain.interfaces.system import Deployment
+from splitbrain.observations.circumstances import LEASE_HOLDER
+from splitbrain.observations.holders import ACQUIRE, LOCK_HOLDER
 from splitbrain.plan import Plan
 from splitbrain.plan.script import SAME_NODE, PlannedFault, PlannedOp, split_target
 

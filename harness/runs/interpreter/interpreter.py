@@ -27,14 +27,14 @@ from typing import Final
 from msgspec.structs import replace
 
 from splitbrain.base.errors import SplitbrainError
+from splitbrain.formats.recorder import Recorder
+from splitbrain.formats.responses import ResponseCheck
 from splitbrain.generator.context import ThreadContext
 from splitbrain.generator.lift import apply_event, next_op
 from splitbrain.generator.protocol import BUSY, Generator, Pending
 from splitbrain.harness.runs.interpreter.timeouts import Timeouts
 from splitbrain.harness.runs.interpreter.worker import ClientInvoker, Invoker, NemesisInvoker, OpenClient, Worker
 from splitbrain.history.op import NEMESIS, Op
-from splitbrain.history.recorder import Recorder
-from splitbrain.history.responses import ResponseCheck
 from splitbrain.interfaces.protocols import Nemesis
 from splitbrain.randomness.streams import Random
 

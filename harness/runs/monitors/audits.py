@@ -9,7 +9,7 @@ from splitbrain.harness.runs.audit import Auditor, can_audit, limit_final_audit_
 from splitbrain.harness.runs.controls import Controls
 from splitbrain.harness.runs.monitors.monitor import Monitor
 from splitbrain.harness.runs.probe_loop import Probe
-from splitbrain.history.servers import AGREES
+from splitbrain.observations.servers import AGREES
 from splitbrain.verdicts.hierarchy import CONVERGENCE
 
 

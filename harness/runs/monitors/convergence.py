@@ -15,7 +15,7 @@ from splitbrain.harness.health.recorded_run import CoverageRequirement, Recorded
 from splitbrain.harness.runs.controls import Controls
 from splitbrain.harness.runs.monitors.monitor import Monitor
 from splitbrain.harness.runs.probe_loop import InconclusiveProbeError, Probe
-from splitbrain.history.faults import fault_windows
+from splitbrain.observations.faults import fault_windows
 from splitbrain.plan import Plan
 from splitbrain.verdicts.result import CoverageGap
 

@@ -12,8 +12,8 @@ from splitbrain.harness.faults.schedule.script import NO_SUCCESSOR
 from splitbrain.harness.health.recorded_run import CoverageRequirement, RecordedRun
 from splitbrain.harness.runs.monitors.monitor import Monitor
 from splitbrain.harness.runs.probe_loop import SILENT_S
-from splitbrain.history.circumstances import LEADER
 from splitbrain.history.op import LEADER_SEEN, Op
+from splitbrain.observations.circumstances import LEADER
 from splitbrain.plan import Plan
 from splitbrain.verdicts.result import CoverageGap
 

@@ -25,11 +25,11 @@ from splitbrain.harness.runs.controls import Controls
 from splitbrain.harness.runs.monitors.monitor import Monitor
 from splitbrain.harness.runs.probe_loop import InconclusiveProbeError, Probe
 from splitbrain.harness.runs.prober import CONDITIONAL, REJECTIONS_MIN, Prober, is_conditional
-from splitbrain.history.faults import WindowBuilder
 from splitbrain.history.functions import ACCESSES, FUNCTIONS, UNDOS, Access, find_access
 from splitbrain.history.op import LEADER_SEEN, NEMESIS, Op
-from splitbrain.history.servers import CLUSTER, Series, to_event
-from splitbrain.history.upgrades import find_upgrades
+from splitbrain.observations.faults import WindowBuilder
+from splitbrain.observations.servers import CLUSTER, Series, to_event
+from splitbrain.observations.upgrades import find_upgrades
 
 INTERVAL_S_MIN: Final = 0.1
 INTERVAL_S_MAX: Final = 0.25

@@ -17,8 +17,8 @@ from splitbrain.harness.health.availability import Availability, measure_faults
 from splitbrain.harness.health.log_pattern import LogPattern, is_line_in_log
 from splitbrain.harness.health.recovery_times import list_healed_periods
 from splitbrain.history import Header, History
-from splitbrain.history.faults import fault_windows
 from splitbrain.history.op import NEMESIS, Op
+from splitbrain.observations.faults import fault_windows
 from tests.support.oracle.verification import verify
 
 OPEN = object()

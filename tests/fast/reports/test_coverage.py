@@ -7,7 +7,7 @@ import io
 from msgspec.structs import replace
 from rich.console import Console
 
-from splitbrain.history.circumstances import list_circumstances
+from splitbrain.observations.circumstances import list_circumstances
 from splitbrain.reports.ci.junit import render_junit
 from splitbrain.reports.ci.markdown import render_markdown
 from splitbrain.reports.counterexample import CounterexampleSources, build_counterexample

@@ -16,9 +16,9 @@ from splitbrain.checkers.datatypes import SetFull
 from splitbrain.checkers.datatypes.counter import CounterBounds
 from splitbrain.checkers.transactions.bank import Bank
 from splitbrain.checkers.transactions.comments import Comments
+from splitbrain.formats.reader import read_history
 from splitbrain.history import Header, History
 from splitbrain.history.op import Op
-from splitbrain.history.reader import read_history
 from splitbrain.verdicts.verdict import Verdict
 from tests.support.oracle.verification import verify
 

@@ -12,12 +12,13 @@ import pytest
 
 from splitbrain.base.errors import SplitbrainError
 from splitbrain.checkers.transactions import column_reader
+from splitbrain.formats import blocks, columnar, reader
 from splitbrain.harness.analysis import by_key, long_history
 from splitbrain.harness.analysis.loading import load_history
 from splitbrain.harness.analysis.options import CheckOptions
 from splitbrain.harness.analysis.whole_history import check_by_options
 from splitbrain.harness.cli import check as command
-from splitbrain.history import History, blocks, columnar, reader
+from splitbrain.history import History
 from splitbrain.verdicts.result import Result
 from tests.support.oracle.corrupt_files import File, corrupted
 from tests.support.torture import some_and_many

@@ -9,7 +9,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from splitbrain.history.reader import read_history
+from splitbrain.formats.reader import read_history
 from splitbrain.plan import Plan, read_plan
 from tests.support import ROOT
 

@@ -29,7 +29,7 @@ def copy(tmp_path_factory: pytest.TempPathFactory) -> Path:
         ("reports/text.py", "splitbrain.workloads.register", "Imports go down"),
         ("harness/clients/http.py", "splitbrain.harness.products.tls", "Inside the harness"),
         ("harness/environments/linux/host.py", "docker", "Environments without containers"),
-        ("history/reader.py", "splitbrain.history.foreign.edn", "The readers of other"),
+        ("formats/reader.py", "splitbrain.formats.foreign.edn", "The readers of other"),
         ("checkers/core/compose.py", "splitbrain.generator", "Checkers know histories"),
         ("system_under_test/etcd.py", "splitbrain.checkers.core.compose", "A system under test"),
         ("harness/analysis/analyze.py", "splitbrain.reports.text", "The analysis decides"),
@@ -38,7 +38,7 @@ def copy(tmp_path_factory: pytest.TempPathFactory) -> Path:
         ("checkers/certificates/sessions.py", "numpy", "A verifier"),
         ("history/op.py", "redis", "Only the systems under test"),
         ("reports/text.py", "harness.runs", "Modules are imported as"),
-        ("history/op.py", "splitbrain.history.reader", "Imports form no cycle"),
+        ("history/op.py", "splitbrain.formats.reader", "Imports form no cycle"),
     ],
 )
 def test_a_forbidden_import_is_caught_even_in_a_function(copy: Path, module: str, imported: str, contract: str) -> None:
@@ -61,7 +61,7 @@ from importlib.metadata import entry_points
 from pathlib import Path
 
 from splitbrain import Budget, Linearizability
-from splitbrain.history.reader import read_history
+from splitbrain.formats.reader import read_history
 
 for point in (*entry_points(group="splitbrain.checkers"), *entry_points(group="splitbrain.models")):
     if point.module.startswith("splitbrain.checkers"):

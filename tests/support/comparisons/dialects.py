@@ -11,13 +11,13 @@ import pytest
 from splitbrain.base.errors import HistoryError
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.transactions import column_reader
+from splitbrain.formats import blocks, columnar, reader
+from splitbrain.formats.writer import format_edn
 from splitbrain.harness.analysis import by_key
 from splitbrain.harness.analysis.long_history import check_long_file
 from splitbrain.harness.analysis.options import CheckOptions
 from splitbrain.harness.analysis.whole_history import check_file
 from splitbrain.harness.cli.convert import convert
-from splitbrain.history import blocks, columnar, reader
-from splitbrain.history.writer import format_edn
 
 Lines = list[dict[str, Any]]
 Traffic = Callable[[int, int], Lines]

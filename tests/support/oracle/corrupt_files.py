@@ -14,7 +14,7 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.history.writer import format_edn
+from splitbrain.formats.writer import format_edn
 from splitbrain.randomness.streams import Random
 from tests.support.oracle.random_transactions import made
 from tests.support.oracle.sequential import OBJECTS, random_history

@@ -13,10 +13,10 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
+from splitbrain.formats.responses import ResponseCheck
 from splitbrain.history import Header, History
 from splitbrain.history.functions import is_read_only
 from splitbrain.history.op import NEMESIS, OBSERVATIONS, Op
-from splitbrain.history.responses import ResponseCheck
 from splitbrain.verdicts.verdict import Verdict
 from tests.support.oracle.corrupt_certificates import places
 from tests.support.oracle.small_cases import Case

@@ -8,8 +8,8 @@ from typing import Any
 
 from splitbrain.harness.faults.nemesis import FaultNemesis
 from splitbrain.harness.faults.partition import Partition
-from splitbrain.history.circumstances import ClusterStatus
 from splitbrain.history.op import NEMESIS, Op
+from splitbrain.observations.circumstances import ClusterStatus
 from splitbrain.plan import Plan
 from splitbrain.plan.script import PlannedFault
 

@@ -19,9 +19,9 @@ from splitbrain.checkers.sessions.trace import build_trace
 from splitbrain.checkers.staleness import Staleness
 from splitbrain.checkers.transactions import Transactions
 from splitbrain.checkers.transactions.durability import DurableAppends
+from splitbrain.formats.reader import read_history
 from splitbrain.history import Header, History
 from splitbrain.history.op import Op
-from splitbrain.history.reader import read_history
 from splitbrain.randomness import streams
 from tests.support import ROOT
 from tests.support.comparisons import delivery, sessions

@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from splitbrain.history.faults import fault_windows
+from splitbrain.formats.reader import read_history
 from splitbrain.history.op import CPU_LOAD, LEADER_SEEN
-from splitbrain.history.reader import read_history
+from splitbrain.observations.faults import fault_windows
 from tests.support.ground_truth import GUARANTEES, MAIN_JOB, WEAK, compare_reports, read_truth, run_job
 
 pytestmark = pytest.mark.docker

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from splitbrain.formats.reader import read_history
 from splitbrain.harness import cli
 from splitbrain.history.op import NEMESIS, Op
-from splitbrain.history.reader import read_history
 
 pytestmark = pytest.mark.extended
 

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from splitbrain.archive.store import Run
+from splitbrain.formats.reader import read_history
 from splitbrain.harness import cli
 from splitbrain.history.functions import is_read_only
-from splitbrain.history.reader import read_history
 
 pytestmark = [pytest.mark.docker, pytest.mark.extended]
 

@@ -3,8 +3,8 @@
 import msgspec
 import pytest
 
+from splitbrain.formats import reader
 from splitbrain.harness.cli import main
-from splitbrain.history import reader
 from splitbrain.history.op import FINAL_READS, NEMESIS, Op
 
 

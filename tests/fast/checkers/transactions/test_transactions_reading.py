@@ -9,9 +9,9 @@ from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.transactions import Transactions
 from splitbrain.checkers.transactions.column_reader import read_transactions
 from splitbrain.checkers.transactions.table import tabulate_history
+from splitbrain.formats.reader import read_history
 from splitbrain.history import Header, History
 from splitbrain.history.op import Op
-from splitbrain.history.reader import read_history
 from tests.support.column_readers import read_with
 
 HEADER_LINE = '{"splitbrain":1,"model":"list-append"}\n'

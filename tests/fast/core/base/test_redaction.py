@@ -10,9 +10,9 @@ import pytest
 from splitbrain.archive.store import Run
 from splitbrain.base import redaction
 from splitbrain.base.redaction import redact
+from splitbrain.formats.recorder import Recorder
 from splitbrain.history.header import Header
 from splitbrain.history.op import Op
-from splitbrain.history.recorder import Recorder
 
 SPELLINGS = {
     "plain": str,

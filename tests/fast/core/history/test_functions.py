@@ -4,7 +4,7 @@ import pytest
 
 from splitbrain.history.functions import find_access, is_served, may_write
 from splitbrain.history.op import NEMESIS, Op
-from splitbrain.history.profile import learn_profile
+from splitbrain.observations.profile import learn_profile
 
 READING = [["r", "x", None]]
 WRITING = [["r", "x", None], ["append", "x", 1]]

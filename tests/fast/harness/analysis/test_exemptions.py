@@ -19,9 +19,9 @@ from splitbrain.harness.analysis.run_facts import RunFacts
 from splitbrain.harness.health.exits import check_servers
 from splitbrain.harness.health.node_exemptions import Exemption
 from splitbrain.history import Header, History
-from splitbrain.history.exit_reasons import find_exit_reason
 from splitbrain.history.op import FINAL_READS, NEMESIS, Op
-from splitbrain.history.servers import ServerExit
+from splitbrain.observations.exit_reasons import find_exit_reason
+from splitbrain.observations.servers import ServerExit
 from splitbrain.plan import Plan
 from splitbrain.verdicts.fault_facts import find_facts
 from tests.support.synthetic_servers import make_servers

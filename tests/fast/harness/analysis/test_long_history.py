@@ -8,10 +8,11 @@ import pytest
 
 from splitbrain.checkers.core import separate_process
 from splitbrain.checkers.core.compose import check_in_process
+from splitbrain.formats import blocks
 from splitbrain.harness.analysis import by_key, options
 from splitbrain.harness.analysis.options import CheckOptions
 from splitbrain.harness.cli import main
-from splitbrain.history import blocks, parts
+from splitbrain.history import parts
 from tests.support.long_histories import check_json, without_measures, write_registers
 
 SMALL = ("--memory", "1")

@@ -7,10 +7,10 @@ import pytest
 from msgspec.structs import replace
 
 from splitbrain.checkers.core.protocol import Budget
+from splitbrain.formats.foreign import Directory
 from splitbrain.harness.analysis import equal_times
 from splitbrain.harness.analysis.foreign_runs import apply_directory
 from splitbrain.harness.analysis.results import build_history_result
-from splitbrain.history.foreign import Directory
 from splitbrain.verdicts.verdict import Verdict
 from tests.support.handwritten import build, call
 

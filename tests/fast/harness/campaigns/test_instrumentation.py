@@ -10,9 +10,9 @@ from splitbrain.harness.campaigns.hunt import instrumentation
 from splitbrain.harness.campaigns.hunt.instrumentation import check_instrumentation, without_tracer
 from splitbrain.harness.environments.docker import environment as docker_environment
 from splitbrain.history import Header, History
-from splitbrain.history.faults import FaultWindow
 from splitbrain.history.op import Op
-from splitbrain.history.servers import RUNS, ProbeResult, ServerExit
+from splitbrain.observations.faults import FaultWindow
+from splitbrain.observations.servers import RUNS, ProbeResult, ServerExit
 from splitbrain.plan import Plan
 from splitbrain.plan.script import SAME_NODE, PlannedFault, Trigger
 

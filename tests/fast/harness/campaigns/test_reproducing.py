@@ -9,7 +9,7 @@ import pytest
 from splitbrain.harness.campaigns.planned_runs import WorkerResult
 from splitbrain.harness.campaigns.reproducing import Reproduction
 from splitbrain.harness.health.exits import EXITED, check_servers
-from splitbrain.history.servers import ServerExit
+from splitbrain.observations.servers import ServerExit
 from splitbrain.plan import Plan
 from tests.support.synthetic_servers import make_servers
 

@@ -8,10 +8,10 @@ import stat
 import pytest
 
 from splitbrain.base import registry
+from splitbrain.formats.validate import MODELS
 from splitbrain.harness.analysis import suites
 from splitbrain.harness.cli import main
 from splitbrain.harness.cli.listing import GROUPS
-from splitbrain.history.validate import MODELS
 from splitbrain.plan import Plan
 
 GOOD = """{"splitbrain":1,"model":"register"}
@@ -182,7 +182,7 @@ def test_list_shows_plugins_that_have_no_description_or_cannot_be_loaded(monkeyp
 
 @pytest.mark.parametrize("read_value", ([], [1]))
 def test_a_long_history_of_transactions_is_checked_like_a_short_one(read_value, tmp_path, monkeypatch, capsys):
-    from splitbrain.history import reader
+    from splitbrain.formats import reader
 
     path = tmp_path / "history.jsonl"
     append = [["append", "x", 1]]

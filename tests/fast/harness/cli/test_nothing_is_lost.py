@@ -12,9 +12,9 @@ import pytest
 
 from splitbrain.archive.store import Run
 from splitbrain.base.errors import HistoryError, StoreError
+from splitbrain.formats import reader
 from splitbrain.harness.cli import main
 from splitbrain.harness.publishing import overview
-from splitbrain.history import reader
 
 BUGGY = "run --nodes 3 --time-limit 0.5 --quiet-period 0.1 --nemesis none --keys 1 --seed 1 --read follower"
 REFUSED_CAS = """{"process":0,"type":"invoke","f":"write","value":5}

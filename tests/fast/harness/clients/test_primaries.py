@@ -7,8 +7,8 @@ import pytest
 
 from splitbrain.base.errors import SetupError
 from splitbrain.harness.clients.primaries import Primaries
-from splitbrain.history.circumstances import ClusterStatus
 from splitbrain.history.op import CLAIMS, LEADER_SEEN, Op
+from splitbrain.observations.circumstances import ClusterStatus
 
 
 @pytest.mark.parametrize("still_claims", [True, False])

@@ -27,11 +27,11 @@ from splitbrain.harness.faults.schedule.script import TRIGGERED, WITHDRAWN
 from splitbrain.harness.faults.targets import ClusterView
 from splitbrain.harness.runs.execute import execute_in_scratch
 from splitbrain.harness.runs.preparation import prepare_test
-from splitbrain.history.faults import fault_windows
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.interfaces.environment_kind import Environment
 from splitbrain.interfaces.protocols import CRASH_POINTS, Cluster
 from splitbrain.interfaces.system import System
+from splitbrain.observations.faults import fault_windows
 from splitbrain.plan import Plan
 from splitbrain.plan.script import NUMBERS, PlannedFault, Trigger
 from splitbrain.randomness.streams import Streams

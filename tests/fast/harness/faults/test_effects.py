@@ -20,10 +20,10 @@ from splitbrain.harness.faults.nemesis import healing_order
 from splitbrain.harness.faults.runner import FaultRunner
 from splitbrain.harness.faults.schedule.scenarios import CONNECTION_KINDS
 from splitbrain.harness.faults.targets import ClusterView, resolve
-from splitbrain.history.faults import fault_windows
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.interfaces.protocols import DiskRepair, LinkShape
 from splitbrain.interfaces.system import System
+from splitbrain.observations.faults import fault_windows
 from splitbrain.plan import Plan
 from splitbrain.randomness.streams import Streams
 from splitbrain.system_under_test.leader_follower.system import SYSTEM

@@ -9,8 +9,8 @@ import pytest
 from splitbrain.base.errors import PlanError
 from splitbrain.harness.faults.nemesis import FaultNemesis
 from splitbrain.harness.faults.targets import ClusterView, resolve, resolve_links, validate, validate_end
-from splitbrain.history.circumstances import ClusterStatus
 from splitbrain.history.op import NEMESIS, Op
+from splitbrain.observations.circumstances import ClusterStatus
 from splitbrain.plan import Plan
 from splitbrain.plan.script import PlannedFault
 from splitbrain.randomness.streams import Streams

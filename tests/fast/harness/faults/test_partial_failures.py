@@ -7,7 +7,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from splitbrain.history.faults import fault_windows
+from splitbrain.observations.faults import fault_windows
 from splitbrain.plan import Plan
 from tests.support.fake_machines import FakeMachines, run_virtual
 from tests.support.oracle.single_faults import SingleFaults

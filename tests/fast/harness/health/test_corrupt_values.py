@@ -5,12 +5,12 @@ import pytest
 
 import splitbrain
 from splitbrain.checkers.core.protocol import Budget
+from splitbrain.formats.responses import ResponseCheck
 from splitbrain.harness.analysis import by_key
 from splitbrain.harness.analysis.long_history import check_long_file
 from splitbrain.harness.analysis.options import CheckOptions
 from splitbrain.history import Header
 from splitbrain.history.op import Op
-from splitbrain.history.responses import ResponseCheck
 from tests.support.key_value_product import Table, invoke_all
 
 NOT_JSON = ["", "NaN", "[1, 2", "\0\0"]

@@ -7,8 +7,8 @@ import pytest
 
 from splitbrain.harness.health.crashes import mark_unprovoked_crashes, warn_of_crashes
 from splitbrain.harness.health.exits import check_servers
-from splitbrain.history.faults import FaultWindow
-from splitbrain.history.servers import Limit, ServerExit, Servers
+from splitbrain.observations.faults import FaultWindow
+from splitbrain.observations.servers import Limit, ServerExit, Servers
 from splitbrain.plan import Plan
 from splitbrain.plan.plan import Service
 from splitbrain.verdicts.fault_facts import FaultFacts

@@ -10,9 +10,9 @@ from splitbrain.harness.health.node_exemptions import may_stay_down
 from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.harness.runs.read_back import read_and_check
-from splitbrain.history.faults import FaultWindow
-from splitbrain.history.servers import ServerExit
-from splitbrain.history.upgrades import NodeUpgrade
+from splitbrain.observations.faults import FaultWindow
+from splitbrain.observations.servers import ServerExit
+from splitbrain.observations.upgrades import NodeUpgrade
 from splitbrain.system_under_test.leader_follower.system import LeaderFollower
 from tests.support.synthetic_servers import make_servers
 

@@ -8,10 +8,10 @@ from splitbrain.harness.health import outages, replicas
 from splitbrain.harness.health.missing_data import check_data_exists
 from splitbrain.harness.health.node_exemptions import find_exit_exemption, find_probe_exemption, may_stay_down
 from splitbrain.harness.health.traffic import collect_traffic
-from splitbrain.history.audits import Audit
-from splitbrain.history.faults import FaultWindow
 from splitbrain.history.op import FINAL_READS, NEMESIS
-from splitbrain.history.servers import CLUSTER, Limit, Sample, ServerExit
+from splitbrain.observations.audits import Audit
+from splitbrain.observations.faults import FaultWindow
+from splitbrain.observations.servers import CLUSTER, Limit, Sample, ServerExit
 from splitbrain.plan import Plan
 from splitbrain.verdicts.fault_facts import FaultFacts
 from tests.support.synthetic_histories import Script

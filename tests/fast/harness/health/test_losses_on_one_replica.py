@@ -9,10 +9,10 @@ from splitbrain.harness.analysis.exemptions import CheckedRun
 from splitbrain.harness.analysis.findings import list_findings
 from splitbrain.harness.health.replicas import find_gaps
 from splitbrain.history import History
-from splitbrain.history.audits import Audit, Difference
 from splitbrain.history.header import Header
 from splitbrain.history.op import FINAL_READS, NEMESIS, Op
 from splitbrain.interfaces.lifecycle import Lifecycle
+from splitbrain.observations.audits import Audit, Difference
 from splitbrain.plan import Plan
 from splitbrain.verdicts.verdict import Anomaly, AnomalyKind, Verdict
 from tests.support.synthetic_histories import Script

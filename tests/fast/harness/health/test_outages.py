@@ -7,7 +7,7 @@ from itertools import takewhile
 import pytest
 
 from splitbrain.harness.health import outages
-from splitbrain.history.servers import Sample
+from splitbrain.observations.servers import Sample
 
 
 def draw(dice, count, rate):

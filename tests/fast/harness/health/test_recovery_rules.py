@@ -5,7 +5,7 @@ import pytest
 from splitbrain.harness.health.recorded_run import RecordedRun
 from splitbrain.harness.health.recovery import RECOVERY, check_recovery
 from splitbrain.history.op import FINAL_READS, NEMESIS
-from splitbrain.history.servers import CLUSTER, Limit, ProbeResult, Sample, Series
+from splitbrain.observations.servers import CLUSTER, Limit, ProbeResult, Sample, Series
 from splitbrain.plan import Plan
 from tests.support.synthetic_histories import MS, Script
 from tests.support.synthetic_servers import make_servers

@@ -9,9 +9,9 @@ from splitbrain.harness.health.activity import Coverage
 from splitbrain.harness.health.availability import Availability
 from splitbrain.harness.health.recorded_run import RecordedRun
 from splitbrain.harness.health.requirements import REQUIREMENTS
-from splitbrain.history.circumstances import LEADER
-from splitbrain.history.faults import FaultWindow
 from splitbrain.history.op import FINAL_READS, NEMESIS
+from splitbrain.observations.circumstances import LEADER
+from splitbrain.observations.faults import FaultWindow
 from splitbrain.plan import Plan
 from tests.support.handwritten import build, call
 from tests.support.synthetic_histories import Script

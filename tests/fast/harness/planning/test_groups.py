@@ -23,8 +23,8 @@ from splitbrain.harness.products.placeholders import fill_placeholders
 from splitbrain.harness.publishing.records import variant_of
 from splitbrain.history import Header, History
 from splitbrain.history.op import LEADER_SEEN, NEMESIS, Op
-from splitbrain.history.servers import ServerExit, Servers
 from splitbrain.interfaces.product_protocol import members_at
+from splitbrain.observations.servers import ServerExit, Servers
 from splitbrain.plan.plan import build_plan, read_fields
 from splitbrain.plan.script import PlannedFault
 from splitbrain.randomness.streams import Streams

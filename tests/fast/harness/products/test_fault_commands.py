@@ -12,10 +12,10 @@ from splitbrain.harness.faults.nemesis import FaultNemesis
 from splitbrain.harness.products.placeholders import fill_placeholders
 from splitbrain.harness.runs.custom_faults import declare_custom_faults
 from splitbrain.harness.runs.preparation import prepare_test
-from splitbrain.history.circumstances import ClusterStatus
 from splitbrain.history.op import build_fault_op
-from splitbrain.history.servers import ServerExit
 from splitbrain.interfaces.product_protocol import Members
+from splitbrain.observations.circumstances import ClusterStatus
+from splitbrain.observations.servers import ServerExit
 from splitbrain.plan.plan import build_plan
 from splitbrain.plan.script import PlannedFault
 from tests.support.fake_machines import NODES, FakeMachines, run_virtual

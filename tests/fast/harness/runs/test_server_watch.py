@@ -7,9 +7,9 @@ import pytest
 
 from splitbrain.harness.faults.leaders import Leaders
 from splitbrain.harness.runs.server_watch import ServerWatch
-from splitbrain.history.circumstances import ClusterStatus
 from splitbrain.interfaces.product_protocol import Status
 from splitbrain.interfaces.system import System
+from splitbrain.observations.circumstances import ClusterStatus
 
 
 @pytest.mark.parametrize(

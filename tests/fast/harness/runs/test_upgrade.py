@@ -16,13 +16,13 @@ from splitbrain.harness.planning.repeat_command import repeat_command
 from splitbrain.harness.products.custom_server import CustomServer
 from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.harness.runs.upgrade import RollingUpgrade
-from splitbrain.history.circumstances import ClusterStatus
 from splitbrain.history.op import NEMESIS
-from splitbrain.history.servers import ServerExit
-from splitbrain.history.upgrades import UPGRADE, find_upgrades, make_upgrade_event
 from splitbrain.interfaces.protocols import Cluster, StopsProcesses
 from splitbrain.interfaces.system import System
 from splitbrain.interfaces.upgrades import Upgrades
+from splitbrain.observations.circumstances import ClusterStatus
+from splitbrain.observations.servers import ServerExit
+from splitbrain.observations.upgrades import UPGRADE, find_upgrades, make_upgrade_event
 from splitbrain.plan import Plan
 from splitbrain.reports.counterexample import CounterexampleSources, build_counterexample
 from splitbrain.reports.counterexample.nodes import describe_versions

@@ -18,8 +18,8 @@ from splitbrain.harness.shrink.suspects import (
     find_suspects,
     guess_causes,
 )
-from splitbrain.history.faults import FaultWindow
 from splitbrain.history.op import NEMESIS, Op
+from splitbrain.observations.faults import FaultWindow
 from splitbrain.plan import Plan
 from splitbrain.plan.script import PlannedFault, PlannedOp, Trigger
 

@@ -21,10 +21,10 @@ from splitbrain.harness.analysis.findings import explain_symptoms, list_findings
 from splitbrain.harness.analysis.suites import suite_of
 from splitbrain.harness.planning.plan_guarantees import guarantees_of
 from splitbrain.history import Header, History
-from splitbrain.history.faults import FaultWindow, fault_windows
 from splitbrain.history.op import NEMESIS, Op
-from splitbrain.history.servers import Limit, Overrun
 from splitbrain.interfaces.system import System
+from splitbrain.observations.faults import FaultWindow, fault_windows
+from splitbrain.observations.servers import Limit, Overrun
 from splitbrain.plan import Plan
 from splitbrain.reports.counterexample import Counterexample, CounterexampleSources, build_counterexample
 from splitbrain.reports.counterexample.logs import Origin, index_logs, read_events, read_origin

@@ -14,7 +14,7 @@ from rich.console import Console
 
 from splitbrain.harness.publishing.terminal import following_logs
 from splitbrain.history.op import NEMESIS
-from splitbrain.history.upgrades import make_upgrade_event
+from splitbrain.observations.upgrades import make_upgrade_event
 from splitbrain.plan import Plan
 from splitbrain.plan.plan import Service
 from splitbrain.reports.terminal.console import EscapingConsole

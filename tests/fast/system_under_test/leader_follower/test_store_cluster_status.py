@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from splitbrain.history.circumstances import ClusterStatus
+from splitbrain.observations.circumstances import ClusterStatus
 from splitbrain.system_under_test.leader_follower import system
 from tests.support import idle_time
 

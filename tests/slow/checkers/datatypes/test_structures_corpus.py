@@ -10,7 +10,7 @@ import pytest
 
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.linearizability import Linearizability
-from splitbrain.history.reader import read_history
+from splitbrain.formats.reader import read_history
 from splitbrain.verdicts.verdict import Verdict
 from tests.support.comparisons.structures import FAST_RULES
 from tests.support.oracle.verification import verify

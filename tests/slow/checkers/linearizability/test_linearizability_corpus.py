@@ -10,7 +10,7 @@ import pytest
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.linearizability.register import MODELS
-from splitbrain.history.reader import read_history
+from splitbrain.formats.reader import read_history
 
 pytestmark = [pytest.mark.corpus, pytest.mark.extended]
 BUDGET_S = 20.0

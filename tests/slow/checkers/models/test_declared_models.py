@@ -9,11 +9,11 @@ import pytest
 
 from splitbrain.base import registry
 from splitbrain.checkers import models
+from splitbrain.formats.validate import MODELS
 from splitbrain.harness.analysis import suites
 from splitbrain.harness.cli import main
 from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.history import Header
-from splitbrain.history.validate import MODELS
 from tests.support import ROOT
 
 OFFERS = [("offer", "a", True), ("offer", "b", True)]

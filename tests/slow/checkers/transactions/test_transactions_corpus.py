@@ -14,8 +14,8 @@ import pytest
 
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.transactions import Transactions
+from splitbrain.formats.reader import read_history
 from splitbrain.history import History
-from splitbrain.history.reader import read_history
 from splitbrain.verdicts.verdict import Verdict
 from tests.support.oracle.verification import verify
 

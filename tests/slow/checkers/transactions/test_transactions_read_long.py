@@ -9,10 +9,10 @@ import pytest
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.transactions import Transactions
 from splitbrain.checkers.transactions.column_reader import read_transactions
+from splitbrain.formats.reader import read_history
 from splitbrain.history import Header
-from splitbrain.history.access import find_reads
 from splitbrain.history.op import NEMESIS, Op
-from splitbrain.history.reader import read_history
+from splitbrain.observations.access import find_reads
 from tests.support.column_readers import read_with
 from tests.support.oracle.random_transactions import made
 from tests.support.oracle.transactions import CHECKS

@@ -9,11 +9,11 @@ from splitbrain import Plan, Result, run_plan
 from splitbrain.archive.store import open_run
 from splitbrain.base import plugin_files, registry
 from splitbrain.base.errors import PlanError
+from splitbrain.formats.reader import read_history
 from splitbrain.harness.cli import main
 from splitbrain.harness.faults.process import KILL
 from splitbrain.harness.planning.plan_guarantees import guarantees_of
 from splitbrain.harness.shrink.replay import replay
-from splitbrain.history.reader import read_history
 from splitbrain.reports.counterexample.faults import describe_fault_end, describe_fault_start
 from splitbrain.verdicts.fault_facts import FAULTS_FILE, encode_facts, find_facts, read_facts
 from tests.support import ROOT

@@ -11,8 +11,8 @@ import pytest
 
 from splitbrain.archive import index
 from splitbrain.archive.store import Run
+from splitbrain.formats.files import digest_of
 from splitbrain.harness.cli import main
-from splitbrain.history.files import digest_of
 from tests.support.campaigns import execute_runs_here
 
 NIGHTLY = """

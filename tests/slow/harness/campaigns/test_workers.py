@@ -15,10 +15,10 @@ import pytest
 
 from splitbrain.archive import index
 from splitbrain.archive.store import Run
+from splitbrain.formats.files import digest_of
 from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.runner import ATTEMPTS, run_campaign
 from splitbrain.harness.cli import main
-from splitbrain.history.files import digest_of
 from splitbrain.plan import Plan
 from tests.support import ROOT
 from tests.support.campaigns import Listed, Probe, is_running

@@ -21,7 +21,7 @@ UNRELATED = (
     "splitbrain.checkers.datatypes.",
     "splitbrain.checkers.models.collections",
     "splitbrain.harness.health.recorded_run",
-    "splitbrain.history.foreign.edn",
+    "splitbrain.formats.foreign.edn",
     "splitbrain.interfaces.protocols",
     "importlib.metadata",
     "asyncio",

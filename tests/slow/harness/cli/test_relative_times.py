@@ -4,10 +4,10 @@ import json
 
 import pytest
 
+from splitbrain.formats.reader import LONG, read_history
 from splitbrain.harness.cli import main
 from splitbrain.history import Header, History
 from splitbrain.history.op import Op
-from splitbrain.history.reader import LONG, read_history
 
 NOW_NS = 1_700_000_000 * 10**9
 

@@ -12,9 +12,9 @@ import pytest
 import splitbrain
 from splitbrain.archive.store import Run, open_run
 from splitbrain.base.errors import HistoryError
+from splitbrain.formats import files
 from splitbrain.harness.analysis.options import CheckOptions
 from splitbrain.harness.cli import main
-from splitbrain.history import files
 
 pytestmark = pytest.mark.usefixtures("bare_host")
 

@@ -16,9 +16,9 @@ from unittest.mock import AsyncMock
 import pytest
 
 from splitbrain.base import registry
+from splitbrain.formats.files import read_content
 from splitbrain.harness.cli import main
 from splitbrain.harness.clients.program_check import ClientCheck
-from splitbrain.history.files import read_content
 from splitbrain.workloads.starters import format_starter
 
 CLIENT = """

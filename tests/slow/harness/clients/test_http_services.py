@@ -9,10 +9,10 @@ from urllib.parse import parse_qsl, urlsplit
 import pytest
 
 from splitbrain.archive.store import Run
+from splitbrain.formats.reader import read_history
 from splitbrain.harness.cli import main
 from splitbrain.harness.clients import http_trial
 from splitbrain.history.functions import is_served
-from splitbrain.history.reader import read_history
 
 pytestmark = pytest.mark.extended
 

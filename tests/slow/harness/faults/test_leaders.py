@@ -7,10 +7,10 @@ import pytest
 from splitbrain.harness.environments.linux.network import IptablesNet
 from splitbrain.harness.faults.leaders import Leaders, choose_hub
 from splitbrain.harness.faults.nemesis import FaultNemesis
-from splitbrain.history.circumstances import ClusterStatus
-from splitbrain.history.faults import fault_windows
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.interfaces.protocols import Cluster, Traffic
+from splitbrain.observations.circumstances import ClusterStatus
+from splitbrain.observations.faults import fault_windows
 from splitbrain.plan import Plan
 from splitbrain.plan.script import PlannedFault
 from tests.support import idle_time

@@ -11,12 +11,12 @@ from splitbrain.harness.faults.leaders import Leaders
 from splitbrain.harness.faults.nemesis import FaultNemesis
 from splitbrain.harness.faults.schedule.script import FaultScript, FaultState
 from splitbrain.harness.faults.shards import Shards
-from splitbrain.history.circumstances import ClusterStatus
-from splitbrain.history.faults import fault_windows
 from splitbrain.history.op import LEADER_SEEN, NEMESIS, Op
-from splitbrain.history.profile import learn_profile
 from splitbrain.interfaces.lifecycle import Lifecycle
 from splitbrain.interfaces.protocols import Cluster
+from splitbrain.observations.circumstances import ClusterStatus
+from splitbrain.observations.faults import fault_windows
+from splitbrain.observations.profile import learn_profile
 from splitbrain.plan import Plan
 from splitbrain.plan.script import PlannedFault
 from tests.support import idle_time

@@ -9,6 +9,7 @@ from msgspec import structs
 
 from splitbrain.archive.store import Run
 from splitbrain.checkers.core.protocol import CheckerInfo
+from splitbrain.formats.reader import read_history
 from splitbrain.harness.analysis.run_facts import find_log_checkers
 from splitbrain.harness.health.crashes import warn_of_crashes
 from splitbrain.harness.health.recorded_run import RecordedRun
@@ -19,9 +20,8 @@ from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.harness.runs.read_back import read_and_check
 from splitbrain.history.op import FINAL_READS, NEMESIS
-from splitbrain.history.reader import read_history
 from splitbrain.history.reasons import Reason
-from splitbrain.history.servers import read_servers
+from splitbrain.observations.servers import read_servers
 from splitbrain.plan.groups import Group
 from splitbrain.verdicts.verdict import Verdict
 

@@ -17,8 +17,8 @@ from splitbrain.base import registry
 from splitbrain.base.errors import PlanError, SetupError
 from splitbrain.harness.products import Status, System, apt, go_module
 from splitbrain.harness.runs.client_logs import logging_to
-from splitbrain.history.circumstances import ClusterStatus
 from splitbrain.interfaces.product_protocol import Address, Image, Members
+from splitbrain.observations.circumstances import ClusterStatus
 from splitbrain.system_under_test.etcd import SYSTEM as ETCD
 from splitbrain.system_under_test.kafka import Kafka
 from splitbrain.system_under_test.leader_follower.system import SYSTEM as STORE

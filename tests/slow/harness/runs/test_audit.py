@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 
 import pytest
 
+from splitbrain.formats.recorder import Recorder
 from splitbrain.harness.health.replicas import check_replicas, find_gaps
 from splitbrain.harness.runs.audit import CONFIRM_S, HOLD_S, Auditor
 from splitbrain.harness.runs.execute import execute
@@ -15,7 +16,6 @@ from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.harness.runs.replicas import FIRST_MARK
 from splitbrain.harness.runs.unrecorded import UnrecordedClients
 from splitbrain.history.op import NEMESIS, Op
-from splitbrain.history.recorder import Recorder
 from splitbrain.interfaces.lifecycle import Lifecycle
 from splitbrain.interfaces.product_protocol import Digest
 from splitbrain.interfaces.system import System

@@ -10,6 +10,7 @@ import pytest
 from splitbrain.archive.store import create_run
 from splitbrain.base.errors import InfrastructureError, SetupError
 from splitbrain.checkers.core.protocol import Budget
+from splitbrain.formats.reader import read_history
 from splitbrain.harness.analysis.analyze import analyze
 from splitbrain.harness.analysis.run_facts import RunFacts
 from splitbrain.harness.planning.test import Test
@@ -17,12 +18,11 @@ from splitbrain.harness.runs.controller import Controller
 from splitbrain.harness.runs.monitors import early_stop
 from splitbrain.harness.runs.observer import Observer
 from splitbrain.history.op import ENDED_EARLY, FINAL_READS, FINAL_READS_TIMED_OUT, OBSERVATIONS
-from splitbrain.history.reader import read_history
-from splitbrain.history.servers import ServerExit, find_unready, read_servers
 from splitbrain.interfaces.environment_kind import Environment, environment_traits
 from splitbrain.interfaces.lifecycle import DEFAULT_LIMITS_S
 from splitbrain.interfaces.protocols import Cluster
 from splitbrain.interfaces.system import System
+from splitbrain.observations.servers import ServerExit, find_unready, read_servers
 from splitbrain.plan import Plan
 from splitbrain.workloads.register import WORKLOAD
 from tests.support import idle_time

@@ -13,8 +13,8 @@ from splitbrain.harness.campaigns.hunt.swarm import Swarm
 from splitbrain.harness.environments.running.environment import RunningCluster
 from splitbrain.harness.faults.nemesis import FaultNemesis
 from splitbrain.harness.runs.preparation import prepare_test
-from splitbrain.history.circumstances import ClusterStatus
 from splitbrain.history.op import NEMESIS, Op
+from splitbrain.observations.circumstances import ClusterStatus
 from splitbrain.plan import Plan
 from splitbrain.plan.plan import build_plan
 from splitbrain.plan.script import PlannedFault

@@ -17,8 +17,8 @@ from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.harness.runs.read_back import read_and_check
 from splitbrain.history import History
 from splitbrain.history.header import Header
-from splitbrain.history.servers import Overrun
 from splitbrain.interfaces.lifecycle import OPTIONS, Lifecycle
+from splitbrain.observations.servers import Overrun
 from splitbrain.plan import Plan
 from splitbrain.system_under_test.leader_follower.system import LeaderFollower
 from tests.support.synthetic_servers import make_servers

@@ -5,11 +5,11 @@ import asyncio
 import pytest
 
 from splitbrain.base import registry
+from splitbrain.formats.responses import ResponseCheck
 from splitbrain.harness.testing.plans import run_plan
 from splitbrain.history import Header
 from splitbrain.history.op import Op
 from splitbrain.history.reasons import Reason
-from splitbrain.history.responses import ResponseCheck
 from splitbrain.system_under_test.leader_follower.system import LeaderFollower
 
 

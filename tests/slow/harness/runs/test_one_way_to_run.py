@@ -11,8 +11,8 @@ import pytest
 from splitbrain import Plan, resolve, run_plan
 from splitbrain.archive.store import Run
 from splitbrain.base import registry
+from splitbrain.formats.files import digest_of
 from splitbrain.harness.cli import main
-from splitbrain.history.files import digest_of
 from splitbrain.plan.plan import merge_fields
 
 BASE = {

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from splitbrain.formats.files import read_content
 from splitbrain.harness.cli import main
-from splitbrain.history.files import read_content
 
 pytestmark = pytest.mark.extended
 

@@ -7,8 +7,8 @@ import sys
 import pytest
 
 from splitbrain.archive.store import open_run
+from splitbrain.formats.files import read_content
 from splitbrain.harness.cli import main
-from splitbrain.history.files import read_content
 
 RUN = (
     "run --seed 6 --nodes 3 --time-limit 1 --quiet-period 0.3 --nemesis kill --interval 0.3 --fault-duration 0.2 --json"

@@ -9,8 +9,8 @@ from collections import Counter
 
 import pytest
 
+from splitbrain.formats.files import read_content
 from splitbrain.harness.cli import main
-from splitbrain.history.files import read_content
 from splitbrain.system_under_test.leader_follower.core.sessions import SessionTable
 from tests.support.torture import many
 

@@ -8,8 +8,8 @@ import json
 
 import pytest
 
+from splitbrain.formats.files import read_content
 from splitbrain.harness.cli import main
-from splitbrain.history.files import read_content
 from tests.support.torture import gate_or_torture, many
 
 FAST = ("--nodes", "3", "--interval", "1", "--fault-duration", "1.5")

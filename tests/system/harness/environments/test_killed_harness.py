@@ -21,7 +21,7 @@ import pytest
 
 from splitbrain.archive.store import Run
 from splitbrain.base.undo_log import UndoEntry
-from splitbrain.history.reader import read_history
+from splitbrain.formats.reader import read_history
 from tests.support.containers import made_by
 
 pytestmark = pytest.mark.extended

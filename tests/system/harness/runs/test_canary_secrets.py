@@ -13,9 +13,9 @@ from urllib.parse import quote
 
 import pytest
 
+from splitbrain.formats.files import read_content
 from splitbrain.harness.environments.docker.engine import connect
 from splitbrain.harness.environments.docker.images import build_node_image
-from splitbrain.history.files import read_content
 from tests.support import ROOT
 
 pytestmark = pytest.mark.extended

@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.history.files import read_content
+from splitbrain.formats.files import read_content
 
 pytestmark = pytest.mark.extended
 

@@ -11,9 +11,9 @@ from typing import Any
 
 import pytest
 
+from splitbrain.formats.reader import read_history
 from splitbrain.harness.cli import main
 from splitbrain.history.op import Op
-from splitbrain.history.reader import read_history
 from tests.support import ROOT
 from tests.support.fault_evidence import assert_faults_are_proven
 from tests.support.ssh_hosts import ssh_hosts

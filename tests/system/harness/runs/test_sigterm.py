@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.history.reader import read_history
+from splitbrain.formats.reader import read_history
 
 pytestmark = [pytest.mark.real_time, pytest.mark.extended]
 

@@ -9,9 +9,9 @@ from splitbrain.harness.faults.schedule.validation import check_lists
 from splitbrain.harness.planning.repeat_command import repeat_command
 from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.preparation import prepare_test
-from splitbrain.history.clock_readings import list_clock_readings
 from splitbrain.interfaces.lifecycle import Lifecycle
 from splitbrain.interfaces.system import System
+from splitbrain.observations.clock_readings import list_clock_readings
 from splitbrain.plan import Plan
 from splitbrain.plan.plan import merge_fields
 from splitbrain.randomness.streams import Streams

@@ -13,11 +13,11 @@ from splitbrain.harness.faults.schedule.scenarios import SCENARIOS, list_feasibl
 from splitbrain.harness.faults.schedule.script import FaultScript
 from splitbrain.harness.faults.schedule.validation import check_lists
 from splitbrain.harness.faults.targets import with_nodes_for_services
-from splitbrain.history.faults import fault_windows
 from splitbrain.history.op import LEADER_SEEN, NEMESIS, Op
-from splitbrain.history.profile import learn_profile
 from splitbrain.interfaces.lifecycle import Lifecycle
 from splitbrain.interfaces.system import System
+from splitbrain.observations.faults import fault_windows
+from splitbrain.observations.profile import learn_profile
 from splitbrain.plan import Plan
 from splitbrain.plan.groups import Group
 from splitbrain.plan.plan import Service

@@ -7,6 +7,7 @@ from itertools import product
 import pytest
 
 from splitbrain.base.errors import SplitbrainError, StoreError
+from splitbrain.formats.recorder import Recorder
 from splitbrain.generator import (
     any_,
     clients,
@@ -23,7 +24,6 @@ from splitbrain.harness.runs.interpreter import Interpreter
 from splitbrain.history.header import Header
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.history.operations import pair
-from splitbrain.history.recorder import Recorder
 from splitbrain.randomness.streams import Streams
 from tests.support import idle_time
 

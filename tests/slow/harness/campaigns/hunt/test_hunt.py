@@ -32,7 +32,7 @@ from splitbrain.harness.cli.stored_runs import find_latest, find_run
 from splitbrain.harness.clients.choices import find_choices
 from splitbrain.harness.runs.execute import execute_in_scratch
 from splitbrain.harness.runs.preparation import prepare_test
-from splitbrain.history.profile import Profile
+from splitbrain.observations.profile import Profile
 from splitbrain.plan.script import FileOperation
 from splitbrain.reports.terminal.hunt import format_summary
 from splitbrain.verdicts.hunt import NOT_RECOVERED

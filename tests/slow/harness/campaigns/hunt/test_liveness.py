@@ -19,9 +19,9 @@ from splitbrain.harness.publishing.records import read_counterexample
 from splitbrain.harness.runs.observer import Observer
 from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.harness.runs.read_back import read_and_check
-from splitbrain.history.faults import FaultWindow
 from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.interfaces.lifecycle import Lifecycle
+from splitbrain.observations.faults import FaultWindow
 from splitbrain.plan.plan import Service as ComposeService
 from splitbrain.verdicts.hunt import NOT_RECOVERED
 from tests.support.scripted_service import NEVER, Service, build_plan, build_test, now_s

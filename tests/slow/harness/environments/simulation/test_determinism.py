@@ -10,13 +10,13 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from splitbrain.formats.files import digest_of, read_content
 from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.hunt.swarm import Swarm
 from splitbrain.harness.campaigns.planned_runs import PlannedRun
 from splitbrain.harness.campaigns.runner import run_campaign
 from splitbrain.harness.cli import main
 from splitbrain.harness.runs.execute import scratch_directory
-from splitbrain.history.files import digest_of, read_content
 from tests.support import gossip
 from tests.support.campaigns import Listed
 from tests.support.torture import many

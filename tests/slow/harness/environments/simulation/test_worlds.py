@@ -8,7 +8,7 @@ from splitbrain import run_plan
 from splitbrain.harness.campaigns.hunt.hunt_run import HuntRun
 from splitbrain.harness.cli import main
 from splitbrain.harness.runs.preparation import prepare_test
-from splitbrain.history.faults import fault_windows
+from splitbrain.observations.faults import fault_windows
 from splitbrain.system_under_test.leader_follower.server import server
 from tests.support.campaigns import make_here
 from tests.support.torture import many

@@ -22,9 +22,9 @@ from splitbrain.harness.environments.docker.images import build_node_image
 from splitbrain.harness.faults.nemesis import FaultNemesis
 from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.harness.runs.provisioning import restart_servers
-from splitbrain.history.circumstances import ClusterStatus
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.interfaces.system import System
+from splitbrain.observations.circumstances import ClusterStatus
 from splitbrain.plan import Plan
 from splitbrain.plan.groups import Group
 from splitbrain.plan.script import PlannedFault

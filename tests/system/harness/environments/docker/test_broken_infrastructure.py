@@ -17,7 +17,7 @@ from typing import Any
 
 import pytest
 
-from splitbrain.history.reader import read_history
+from splitbrain.formats.reader import read_history
 from tests.support.containers import engine, made_by
 
 pytestmark = pytest.mark.extended
