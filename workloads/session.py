@@ -27,7 +27,7 @@ from typing import Final
 from splitbrain.checkers.core.advisory import Advisory
 from splitbrain.checkers.core.protocol import Checker
 from splitbrain.checkers.durability.checker import Durability
-from splitbrain.checkers.sessions import Sessions, Token
+from splitbrain.checkers.sessions import Sessions
 from splitbrain.checkers.sessions.definition import MR, RYW
 from splitbrain.checkers.staleness import Staleness
 from splitbrain.generator import BUSY, Context, Generator, Pending
@@ -258,7 +258,7 @@ class SessionWorkload(Workload):
         return read_back_registers(plan, events)
 
     def checkers(self, plan: Plan) -> Sequence[Checker]:
-        return (Sessions(GUARANTEES), Durability(), Advisory(Token()), Advisory(Staleness()))
+        return (Sessions(GUARANTEES), Durability(), Advisory(Staleness()))
 
 
 WORKLOAD = SessionWorkload()

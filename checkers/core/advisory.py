@@ -4,8 +4,8 @@
 
 A violation that it finds counts like any other.
 
-    >>> from splitbrain.checkers.sessions import Token
-    >>> Advisory(Token()).info.role
+    >>> from splitbrain.checkers.staleness import Staleness
+    >>> Advisory(Staleness()).info.role
     'advisory'
 """
 

@@ -19,8 +19,6 @@ Sequential consistency:
     sequential                 the checker, and the search for one order of all operations
     accesses                   the value that each operation reads and writes
     guesses, saturation        heuristics and inference before the search
-
-`token` checks the session tokens of the system.
 """
 
 from typing import TYPE_CHECKING
@@ -40,7 +38,6 @@ if TYPE_CHECKING:
     )
     from splitbrain.checkers.sessions.definition import Definition
     from splitbrain.checkers.sessions.sequential import Sequential
-    from splitbrain.checkers.sessions.token import Token
 else:
     __getattr__ = build_lazy_getattr(
         __name__,
@@ -54,7 +51,6 @@ else:
             "ReadYourWrites": "checker",
             "Sequential": "sequential",
             "Sessions": "checker",
-            "Token": "token",
             "WritesFollowReads": "checker",
         },
     )
@@ -69,6 +65,5 @@ __all__ = [
     "ReadYourWrites",
     "Sequential",
     "Sessions",
-    "Token",
     "WritesFollowReads",
 ]

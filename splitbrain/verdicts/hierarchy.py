@@ -326,7 +326,7 @@ WORKLOADS: Final[Mapping[str, str | None]] = {
     "offset-consistency": "kafka",
     "watch-consistency": "watch",
     "unique-ids": "ids",
-    **dict.fromkeys([*OF_SESSIONS, "sessions", "token"], "session"),  # only there do sessions move between replicas
+    **dict.fromkeys([*OF_SESSIONS, "sessions"], "session"),  # only there do sessions move between replicas
     "linearizability": None,
     EVENTUAL: "set",
 }

@@ -23,7 +23,7 @@ PLAN = "plan = { seed = 1, nodes = 3, time_limit_s = 0.5, quiet_s = 0.2, nemesis
 SAFE = 'workload = "session"\noptions = { read = "session" }'
 WEAK = 'workload = "session"\noptions = { replication = "async", read = "follower" }'
 BUGGY = 'workload = "session"\noptions = { read = "session", bug = "token-ignored" }'
-SHOWS = 'expect = "shows"\nfinds = ["read-your-writes", "monotonic-reads", "token-ignored"]'
+SHOWS = 'expect = "shows"\nfinds = ["read-your-writes", "monotonic-reads"]'
 SHOWS_LOSS = 'expect = "shows"\nfinds = ["lost-write"]'
 
 
