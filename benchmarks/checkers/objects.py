@@ -1,4 +1,4 @@
-"""Measure the checkers of queues, stacks, sets, locks and counters, from the file to the verdict.
+"""Measure the checkers of queues, sets, locks and counters, from the file to the verdict.
 
     python benchmarks/checkers/objects.py [--operations 200000] [--clients 10] [--only queue]
 
@@ -93,20 +93,7 @@ class ReferenceQueue(ReferenceObject):
             return Response("ok", request.argument)
         if not self.elements:
             return Response("ok", None)
-        return Response("ok", self._remove_next())
-
-    def _remove_next(self) -> int:
-        return self.elements.popleft()
-
-
-class ReferenceStack(ReferenceQueue):
-    """Like the queue, but it returns its newest element."""
-
-    put = "push"
-    take = "pop"
-
-    def _remove_next(self) -> int:
-        return self.elements.pop()
+        return Response("ok", self.elements.popleft())
 
 
 class SetByElement(ReferenceObject):
@@ -300,8 +287,6 @@ CASES = {
     "total queue": Case(
         model="total-queue", checker=ExactlyOnce(), make_object=lambda: ReferenceQueue(0.5), finish=Recording.drain
     ),
-    "stack": Case(model="stack", checker=Linearizability("stack"), make_object=lambda: ReferenceStack(0.5)),
-    "stack, deep": Case(model="stack", checker=Linearizability("stack"), make_object=lambda: ReferenceStack(0.6)),
     "set by element": Case(model="set", checker=Linearizability("set"), make_object=SetByElement),
     "set, whole reads": Case(
         model="set", checker=SetFull(), make_object=GrowingSet, share=0.02, finish=Recording.read_once

@@ -5,7 +5,7 @@ only the declaration of a model, which specifies the object.
 
     registers, objects, counters    linearizability
     sequential                      sequential consistency
-    sessions, token                 session guarantees, PRAM and causal consistency, with `session_*`; session tokens
+    sessions                        session guarantees, PRAM and causal consistency, with `session_*`
     staleness, eventual             bounded staleness; eventual consistency
     durability, durable_appends     acknowledged writes survive
     transactions                    isolation levels, with `transaction_*` and `repeated_values`

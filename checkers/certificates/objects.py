@@ -8,7 +8,7 @@ A valid verdict has such an order for each object, which is replayed. An anomaly
     no-order       `ops` are not linearizable between the events `since` and `until`, whatever the others did
     …-values       the operations on a few values are not linearizable. A history stays linearizable when all
                    other values are removed; grown-… and lock-… say the same about lists, sets and tokens
-    …-covered      a dequeue or pop found nothing, although some value was certainly present throughout it
+    queue-covered  a dequeue found nothing, although some value was certainly present throughout it
     mutex-stretch  between two events, a lock was acquired more often than it can have been released, or vice versa
     mutex-run      up to an event, the operations on a lock are not linearizable
     counter-…      an operation returned a number that the additions cannot produce; see `counters`
@@ -236,7 +236,7 @@ def _check_anomaly(
 
 def _is_shown(claim: _ObjectClaim) -> bool:
     """Check a rule that needs no search."""
-    if claim.rule in ("queue-covered", "stack-covered"):
+    if claim.rule == "queue-covered":
         return _is_covered(claim)
     if claim.rule == "mutex-stretch":
         return _is_unbalanced(claim)

@@ -175,14 +175,6 @@ COMMON_KINDS: Final = (
         cause="lost write",  # a lagging replica misses the newest elements, never only an older one
     ),
     AnomalyKind(
-        name="lifo-violation",
-        headline="Stack order (LIFO) violated",
-        one="element came out in the wrong order",
-        many="elements came out in the wrong order",
-        severity=53,
-        cause="stale read",  # a lagging replica misses the newest element, so it returns an older one
-    ),
-    AnomalyKind(
         name="token-repeated",
         headline="Duplicate fencing token",
         one="token was issued twice",

@@ -1,4 +1,4 @@
-"""Matches each removal (take) from a queue or stack with the insertion (put) of its element.
+"""Matches each removal (take) from a queue with the insertion (put) of its element.
 
 This works if every element is inserted once. Elements that are inserted twice, and null as an element, need the search.
 Three types of calls have no partner:
@@ -46,7 +46,7 @@ EmptyPoint = tuple[int, Call]
 
 @dataclass
 class PutsAndTakes:
-    """The values of a queue or stack, as parallel lists. A *value* is an index into them, in order of the puts.
+    """The values of a queue, as parallel lists. A *value* is an index into them, in order of the puts.
 
     For "put a" at events 0–1, "put b" at 2–5, and "take → a" at 3–4:
 
@@ -55,14 +55,12 @@ class PutsAndTakes:
         1 (b)   2          5           NEVER       NEVER
 
     Attributes:
-        noun: "queue" or "stack".
         puts, takes: The calls that put each value in and took it out; None if no client is known to have taken it.
         put_from, put_until, take_from, take_until: The events between which each call can have taken effect. These are
             narrower than the calls if the two overlap, since the put must come first.
         empty_takes, indeterminate_takes: In order of invocation.
     """
 
-    noun: str
     puts: list[Call] = field(default_factory=list)
     takes: list[Call | None] = field(default_factory=list)
     put_from: list[int] = field(default_factory=list)
@@ -87,7 +85,6 @@ class PutsAndTakes:
     def only(self, values: Sequence[int]) -> PutsAndTakes:
         """Keep only these values, renumbered from 0, and drop the indeterminate takes."""
         return PutsAndTakes(
-            noun=self.noun,
             puts=[self.puts[value] for value in values],
             takes=[self.takes[value] for value in values],
             put_from=[self.put_from[value] for value in values],
@@ -114,17 +111,12 @@ class PutsAndTakes:
         elements = [self.puts[value].argument for value in values]
         calls = [*self.list_calls(values), *others]
         return build_anomaly_from_calls(
-            name, calls, decisive_op, sentence, rule=f"{self.noun}-values", values=elements, observers=[]
+            name, calls, decisive_op, sentence, rule="queue-values", values=elements, observers=[]
         )
 
 
-def match_puts_and_takes(calls: Sequence[Call], noun: str, put: str, take: str) -> PutsAndTakes | Anomaly | None:
-    """Collect the calls on a queue or stack by value.
-
-    Args:
-        calls: All calls on the object, in order of invocation.
-        noun: "queue" or "stack", for messages and rules.
-        put, take: The names of the two functions.
+def match_puts_and_takes(calls: Sequence[Call]) -> PutsAndTakes | Anomaly | None:
+    """Group all calls on a queue, which must be in order of invocation, by value.
 
     Returns:
         The values; a violation if one was taken twice, too early, or without being inserted; or None if the rules do
@@ -137,7 +129,7 @@ def match_puts_and_takes(calls: Sequence[Call], noun: str, put: str, take: str) 
     indeterminate_takes: list[Call] = []
     for call in calls:
         status = call.status
-        if call.f == put:
+        if call.f == "enqueue":
             if status == FAIL:
                 continue
             token = to_token(call.argument)
@@ -145,7 +137,7 @@ def match_puts_and_takes(calls: Sequence[Call], noun: str, put: str, take: str) 
                 return None
             put_index_of[token] = len(puts)
             puts.append(call)
-        elif call.f != take:
+        elif call.f != "dequeue":
             return None
         elif status == OK and call.result is not None:
             takes.append(call)
@@ -158,16 +150,16 @@ def match_puts_and_takes(calls: Sequence[Call], noun: str, put: str, take: str) 
     for call in takes:
         index = put_index_of.get(to_token(call.result))
         if index is None:
-            failed_puts = [other for other in calls if other.f == put and other.status == FAIL]
-            return _describe_invented(noun, call, failed_puts)
+            failed_puts = [other for other in calls if other.f == "enqueue" and other.status == FAIL]
+            return _describe_invented(call, failed_puts)
         earlier_take = take_of_put[index]
         if earlier_take is not None:
-            return _describe_duplicate(noun, puts[index], earlier_take, call)
+            return _describe_duplicate(puts[index], earlier_take, call)
         if call.response < puts[index].invoke:
-            return _describe_early_take(noun, puts[index], call)
+            return _describe_early_take(puts[index], call)
         take_of_put[index] = call
 
-    matched = PutsAndTakes(noun=noun, empty_takes=empty_takes, indeterminate_takes=indeterminate_takes)
+    matched = PutsAndTakes(empty_takes=empty_takes, indeterminate_takes=indeterminate_takes)
     _add_values(matched, puts, take_of_put)
     return matched
 
@@ -271,17 +263,16 @@ def _describe_false_empty(matched: PutsAndTakes, take: Call, cover: Sequence[int
     contents = ", then ".join(map(format_value, elements[:NAMED_MAX]))
     if len(cover) > NAMED_MAX:
         contents += f" and {len(cover) - NAMED_MAX} more in succession"
-    sentence = f"p{take.process} found the {matched.noun} empty, although it held {contents} throughout."
+    sentence = f"p{take.process} found the queue empty, although it held {contents} throughout."
     if len(cover) > SHOWN_MAX:
         cover = [*cover[: SHOWN_MAX - 1], cover[-1]]
-    rule = f"{matched.noun}-covered"
     calls = matched.list_calls(cover)
     return build_anomaly_from_calls(
-        "false-empty", calls, take, sentence, rule=rule, values=elements, observer=take.invoke
+        "false-empty", calls, take, sentence, rule="queue-covered", values=elements, observer=take.invoke
     )
 
 
-def _describe_invented(noun: str, take: Call, failed_puts: Sequence[Call]) -> Anomaly:
+def _describe_invented(take: Call, failed_puts: Sequence[Call]) -> Anomaly:
     token = to_token(take.result)
     begun = (put for put in failed_puts if put.invoke < take.response)
     failed_put = next((put for put in begun if to_token(put.argument) == token), None)
@@ -291,27 +282,27 @@ def _describe_invented(noun: str, take: Call, failed_puts: Sequence[Call]) -> An
     else:
         name = "aborted-element"
         why = f"although p{failed_put.process} had failed to insert it"
-    sentence = f"p{take.process} took {format_value(take.result)} out of the {noun}, {why}."
+    sentence = f"p{take.process} took {format_value(take.result)} out of the queue, {why}."
     return build_anomaly_from_calls(
-        name, [failed_put], take, sentence, rule=f"{noun}-values", values=[take.result], observers=[]
+        name, [failed_put], take, sentence, rule="queue-values", values=[take.result], observers=[]
     )
 
 
-def _describe_duplicate(noun: str, put: Call, first: Call, second: Call) -> Anomaly:
+def _describe_duplicate(put: Call, first: Call, second: Call) -> Anomaly:
     sentence = (
-        f"p{first.process} and p{second.process} both took {format_value(put.argument)} out of the {noun}, into "
+        f"p{first.process} and p{second.process} both took {format_value(put.argument)} out of the queue, into "
         "which it was put once."
     )
     duplicate = build_anomaly_from_calls(
-        "duplicate-element", [put, first], second, sentence, rule=f"{noun}-values", values=[put.argument], observers=[]
+        "duplicate-element", [put, first], second, sentence, rule="queue-values", values=[put.argument], observers=[]
     )
     return add_retry_note(duplicate)
 
 
-def _describe_early_take(noun: str, put: Call, take: Call) -> Anomaly:
+def _describe_early_take(put: Call, take: Call) -> Anomaly:
     sentence = (
-        f"p{take.process} took {format_value(put.argument)} out of the {noun} before p{put.process} began to insert it."
+        f"p{take.process} took {format_value(put.argument)} out of the queue before p{put.process} began to insert it."
     )
     return build_anomaly_from_calls(
-        "element-from-the-future", [put], take, sentence, rule=f"{noun}-values", values=[put.argument], observers=[]
+        "element-from-the-future", [put], take, sentence, rule="queue-values", values=[put.argument], observers=[]
     )

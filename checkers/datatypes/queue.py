@@ -48,7 +48,7 @@ def decide(calls: Sequence[Call], initial: Any = None) -> Decision:
     """Check one queue. The rule applies only if it starts empty."""
     if initial:
         return Decision(inapplicable="the queue does not start empty")
-    queue = match_puts_and_takes(calls, "queue", put="enqueue", take="dequeue")
+    queue = match_puts_and_takes(calls)
     if queue is None:
         return Decision(inapplicable="the dequeues cannot be matched with their enqueues")
     if isinstance(queue, Anomaly):

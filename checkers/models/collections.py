@@ -90,10 +90,7 @@ STACK: Final = _declare_sequence(
     put="push",
     take="pop",
     removes="newest",
-    fast_rule=import_rule("datatypes.stack:decide"),
     summary="last in, first out",
-    cost="O(n log n) typical, O(n²) at worst; else search",
-    source="Lee, Mathur, OOPSLA 2025",
 )
 TOTAL_QUEUE: Final = Model(
     name="total-queue",

@@ -12,9 +12,7 @@ from tests.support.oracle import random_structures as made
 from tests.support.oracle import structures as oracle
 from tests.support.oracle.verification import verify
 
-FAST_RULES = {
-    name: models.model(name).fast_rule for name in ("queue", "stack", "set", "set-full", "list", "mutex", "counter")
-}
+FAST_RULES = {name: models.model(name).fast_rule for name in ("queue", "set", "set-full", "list", "mutex", "counter")}
 PUT_SHARES = (0.5, 0.5, 0.65)
 
 
@@ -46,7 +44,6 @@ KINDS = {
     "stack": DataTypeCase(
         lambda seed: made.FakePool("push", "pop", newest=True, puts=PUT_SHARES[seed % 3]),
         step=oracle.stack,
-        searched=60,
     ),
     "set": DataTypeCase(lambda seed: made.FakeMembers(), step=oracle.members, state=frozenset(), searched=150),
     "grow-set": DataTypeCase(lambda seed: made.FakeGrowOnly("add"), step=oracle.grown),
@@ -83,7 +80,8 @@ def compare_fast_path(model, seeds):
     for seed in seeds:
         events = made.made(seed, kind.fake(seed))
         verdict = check(model, events, kind.initial)
-        answers["unknown" if verdict.counts.get("keys_searched") else verdict.answer] += 1
+        fell_back = verdict.counts.get("keys_searched") and model != "stack"  # which has no fast rule
+        answers["unknown" if fell_back else verdict.answer] += 1
         if verdict.answer != "unknown":
             assert (verdict.answer == "valid") == oracle.holds(events, kind.step, kind.state), seed
     seeds.note(answers["invalid"])

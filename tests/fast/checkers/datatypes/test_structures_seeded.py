@@ -1,4 +1,4 @@
-"""Seeded violations of queues, stacks, sets, locks and counters are found, explained and verified.
+"""Seeded violations of queues, sets, locks and counters are found, explained and verified.
 
 A script is a list of (process, f, argument, response), and each operation ends before the next begins. An
 operation that overlaps others is split into ("begin", ...) and ("end", ...).
@@ -69,14 +69,6 @@ def enqueue(process, value, answer=None):
 
 def dequeue(process, answer):
     return (process, "dequeue", None, answer)
-
-
-def push(process, value, answer=None):
-    return echoing(process, "push", value, answer)
-
-
-def pop(process, answer):
-    return (process, "pop", None, answer)
 
 
 # name: (model, script, anomaly, size of the witness, explanation)
@@ -151,29 +143,6 @@ VIOLATIONS = {
         "element-from-the-future",
         2,
         "p1 took 1 out of the queue before p0 began to insert it.",
-    ),
-    "from under another": (
-        "stack",
-        [push(0, 1), push(0, 2), pop(1, 1), pop(1, 2)],
-        "lifo-violation",
-        4,
-        "p1 took 1 out of the stack while 2 was on top of it.",
-    ),
-    "three that overlap": (
-        "stack",
-        [
-            ("begin", 0, "push", 1),
-            push(1, 2),
-            ("end", 0, "push", 1, 1),
-            push(1, 3),
-            ("begin", 0, "pop", None),
-            pop(1, 2),
-            ("end", 0, "pop", None, 1),
-            pop(1, 3),
-        ],
-        "lifo-violation",
-        4,
-        "p1 took 2 out of the stack while 3 was on top of it.",
     ),
     "element lost": (
         "set",
@@ -267,17 +236,6 @@ VALID = {
         "queue",
         [enqueue(0, 1), ("begin", 9, "dequeue", None), dequeue(1, 1), ("end", 9, "dequeue", None, None)],
     ),
-    "in and out at once": (
-        "stack",
-        [
-            push(0, 1),
-            ("begin", 1, "push", 2),
-            ("begin", 2, "pop", None),
-            pop(0, 1),
-            ("end", 2, "pop", None, 2),
-            ("end", 1, "push", 2, 2),
-        ],
-    ),
     "an indeterminate add": ("set", [(0, "add", 1, "info"), (1, "contains", 1, False), (1, "contains", 1, True)]),
     "an indeterminate remove": ("set", [(0, "add", 1, 1), (0, "remove", 1, "info"), (1, "contains", 1, False)]),
     "added again": ("set", [(0, "add", 1, 1), (1, "add", 1, False), (1, "remove", 2, False)]),
@@ -300,7 +258,7 @@ def test_a_linearizable_history_is_valid(model, counterexample):
 
 NEEDS_SEARCH = {
     "a value twice": ("queue", [enqueue(0, 1), enqueue(0, 1), dequeue(1, 1)]),
-    "a value called null": ("stack", [(0, "push", None, None)]),
+    "a value called null": ("queue", [(0, "enqueue", None, None)]),
     "an indeterminate and an empty dequeue": ("queue", [enqueue(0, 1), dequeue(1, "info"), dequeue(2, None)]),
     "another operation": ("queue", [(0, "peek", None, 1)]),
     "an element added twice": ("set", [(0, "add", 1, 1), (0, "add", 1, 1)]),
@@ -335,9 +293,9 @@ def test_the_verifier_rejects_an_incomplete_or_wrong_order():
         assert verify(history, forged), order
 
 
-def make_long_counterexample(model, random, length):
+def make_long_counterexample(random, length):
     """Eight clients use a correct object. Each operation takes effect at its response."""
-    put, take = ("enqueue", "dequeue") if model == "queue" else ("push", "pop")
+    put, take = "enqueue", "dequeue"
     elements = []
     running = {}
     counterexample = []
@@ -355,25 +313,23 @@ def make_long_counterexample(model, random, length):
             answer = argument
         elif not elements:
             answer = None
-        elif model == "queue":
-            answer = elements.pop(0)
         else:
-            answer = elements.pop()
+            answer = elements.pop(0)
         counterexample.append(("end", process, f, argument, answer))
     return counterexample
 
 
-@pytest.mark.parametrize("model", ["queue", "stack"])
-def test_long_histories_are_checked_and_confirmed(model):
+def test_long_queues_are_checked_and_confirmed():
+    model = "queue"
     random = Random(5)
-    counterexample = make_long_counterexample(model, random, 6_000)
+    counterexample = make_long_counterexample(random, 6_000)
     assert check(model, counterexample).answer == "valid"
 
     # Swap the responses of two removals that are far apart.
     removals = []
     for position, entry in enumerate(counterexample):
         match entry:
-            case ("end", _, "dequeue" | "pop", _, answer) if answer is not None:
+            case ("end", _, "dequeue", _, answer) if answer is not None:
                 removals.append(position)
     first = removals[len(removals) // 2]
     second = removals[len(removals) // 2 + 300]

@@ -135,7 +135,6 @@ def test_the_command_on_the_html_report_gives_the_same_verdict():
     [
         ("grow-set", "0 add 1; 0 add 2; 1 read []", "2 of 2 acknowledged elements"),
         ("register", "0 write 1; 0 write 2; 1 read 1", "read: 1 "),
-        ("stack", "0 push 1; 1 push 2; 2 pop 1; 3 pop 2", "Stack order (LIFO) violated"),
         ("stack", "0 push 1; 1 push 2; 2 pop 1; 3 pop 2", "p2 pops 1 from x"),
         ("session", "0 write 1; 1 read 1; 1 write 2 y; 2 read 2 y; 2 read null", "violated in combination"),
     ],

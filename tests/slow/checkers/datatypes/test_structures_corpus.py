@@ -1,4 +1,4 @@
-"""Queues and stacks that others recorded: the fast paths give the known verdict, or fall back to the search."""
+"""Queues and mutexes that others recorded: the fast paths give the known verdict."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def check_all(corpus: Path) -> list[tuple[Path, str, bool, Verdict]]:
     return results
 
 
-def test_every_queue_stack_and_mutex_gets_its_known_verdict(corpus: Path) -> None:
+def test_every_queue_and_mutex_gets_its_known_verdict(corpus: Path) -> None:
     wrong = []
     for path, _, is_valid, verdict in check_all(corpus):
         known = "valid" if is_valid else "invalid"
@@ -44,11 +44,8 @@ def test_every_queue_stack_and_mutex_gets_its_known_verdict(corpus: Path) -> Non
     assert not wrong, "\n".join(wrong)
 
 
-def test_only_stacks_of_nulls_fall_back_to_the_search(corpus: Path) -> None:
-    """In three files every value is null, which when popped is indistinguishable from "empty"."""
-    searched = [path for path, _, _, verdict in check_all(corpus) if verdict.counts["keys_searched"]]
-    assert len(searched) == 3
-    assert all(op.value is None for path in searched for op in read_history(path).events)
+def test_none_falls_back_to_the_search(corpus: Path) -> None:
+    assert not [path for path, _, _, verdict in check_all(corpus) if verdict.counts["keys_searched"]]
 
 
 def test_violations_are_shown_by_few_operations(corpus: Path) -> None:
@@ -61,4 +58,4 @@ def test_violations_are_shown_by_few_operations(corpus: Path) -> None:
 
 def test_there_are_histories_of_both_kinds(corpus: Path) -> None:
     kinds = {(model, expected) for _, model, expected in known_verdicts(corpus)}
-    assert {("queue", True), ("queue", False), ("stack", True), ("stack", False), ("mutex", False)} <= kinds
+    assert {("queue", True), ("queue", False), ("mutex", False)} <= kinds
