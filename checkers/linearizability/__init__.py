@@ -1,18 +1,31 @@
-"""Linearizability: the operations have a total order that respects real time and explains every response.
+"""Checks linearizability.
 
-The definition is from Herlihy and Wing, "Linearizability: A Correctness Condition for Concurrent Objects", TOPLAS
-1990. Start reading at `checker`, which passes each object to the cheapest method that can decide it:
+A history is linearizable if its operations have a total order in which each returns what a single copy of the object
+would, and an operation comes first if it completed before the other began. An indeterminate operation may take effect
+at any time after its invocation, or never. Each key is a separate object.
 
-| the object | is decided by | cost for n operations |
-|---|---|---|
-| a register whose written values all differ | `zone_arrays`, then `zones` | O(n log n) |
-| any other register | `by_register`: `stale`, then `search` | O(n log n), then exponential at worst |
-| an object of another model | `by_object`: the model's fast rule, else `by_model`: `search` | exponential at worst |
+Source: Herlihy and Wing, "Linearizability: A Correctness Condition for Concurrent Objects", TOPLAS 1990.
+Brute-force oracle, which tries every order: `tests/support/oracle/linearizability.py`.
 
-`register`, `objects` and `batches` turn operations into the numbered `steps` that the searches work on. `search`
-interleaves `depth_first` (with `deadlines` and `visits`), `frontier` and `segments`. A violation is minimized by
-`witness` and described by `wording` and `prior_states`. `tally` builds the verdict. `partial_orders` computes the
-orders that a report displays.
+Process 0 writes 1, and then process 1 reads the initial value:
+
+    >>> from splitbrain import Budget, Header, History, Linearizability, Op
+    >>> write = [Op(0, process=0, f="write", value=1), Op(1, process=0, type="ok", f="write", value=1)]
+    >>> read = [Op(2, process=1, f="read"), Op(3, process=1, type="ok", f="read", value=None)]
+    >>> Linearizability().check(History(Header(), write + read), Budget(seconds=10)).answer
+    'invalid'
+
+Start reading at `checker`, which passes each object to the cheapest algorithm that can decide it:
+
+1. A register with unique values, as in the default workloads, takes O(n log n): the zone algorithm of Gibbons and
+   Korach (1997). `zone_arrays` runs it on all keys at once, and `zones` on each key that remains undecided.
+2. A register with repeated values goes to `by_register`, which looks for a `stale` read, and otherwise searches.
+3. Any other object goes to `by_object`, which tries the model's fast rule (`checkers.datatypes`), and otherwise
+   searches.
+
+The `search` (Wing and Gong, 1993; Lowe, 2017) is exponential at worst, and returns "unknown" at the time limit. It
+interleaves `depth_first`, `frontier` and `segments`, on operations that were converted to numbered `steps`.
+`witness` minimizes a violation, `wording` describes it, and `tally` builds the verdict.
 """
 
 from typing import TYPE_CHECKING

@@ -1,24 +1,43 @@
-"""Session guarantees, causal and sequential consistency.
+"""Checks read-your-writes, monotonic reads and the other session guarantees, and causal and sequential consistency.
 
-The session guarantees, PRAM and causal consistency:
+A session is the sequence of operations of one client. A guarantee holds if the writes have an order in which:
 
-    definition                 what the guarantees mean
-    checker                    the checkers and their verdicts
-    models                     what the operations of each model read and write
-    trace, elements, counters  which writes each read reflects; `updates` stores them compactly
-    decision                   the order in which the methods below are tried
-    likely_order               the fast path, which decides most histories
-    exact, arrange             the exact decision: what each read has to see, and an order of writes that allows it
-    bounds                     stale reads of repeated values
-    attribution, choices       the search for the writes that reads of repeated values reflect
-    obligations                the reads that tested each guarantee
-    paths, explain, kinds      messages and certificates of violations
+    read-your-writes   each read returns its session's last acknowledged write of the key, or a later write
+    monotonic reads    each read returns the write that its session last read from the key, or a later write
 
-Sequential consistency:
+By default, that order respects real time. `definition` states all four guarantees, for any data type.
 
-    sequential                 the checker, and the search for one order of all operations
-    accesses                   the value that each operation reads and writes
-    guesses, saturation        heuristics and inference before the search
+Source: Terry et al., "Session Guarantees for Weakly Consistent Replicated Data", PDIS 1994.
+Brute-force oracles: `tests/support/oracle/guarantees.py` for registers, and `session_models.py` for all models.
+
+A session writes 1, and then reads the initial value:
+
+    >>> from splitbrain import Budget, Header, History, Op
+    >>> from splitbrain.checkers.sessions import MonotonicReads, ReadYourWrites
+    >>> write = [Op(0, process=0, f="write", value=1), Op(1, process=0, type="ok", f="write", value=1)]
+    >>> read = [Op(2, process=0, f="read"), Op(3, process=0, type="ok", f="read", value=None)]
+    >>> ReadYourWrites().check(History(Header(), write + read), Budget(seconds=10)).answer
+    'invalid'
+
+After the same write, another session reads 1, and then the initial value:
+
+    >>> new = [Op(2, process=1, f="read"), Op(3, process=1, type="ok", f="read", value=1)]
+    >>> old = [Op(4, process=1, f="read"), Op(5, process=1, type="ok", f="read", value=None)]
+    >>> history = History(Header(), write + new + old)
+    >>> [checker.check(history, Budget(seconds=10)).answer for checker in (MonotonicReads(), ReadYourWrites())]
+    ['invalid', 'valid']
+
+Start reading at `checker`. `trace` finds the write that each read returned, and `decision` then tries these in turn:
+
+1. `likely_order` tests one order of writes, by versions or by time, and looks for reads that their own session proves
+   stale. That decides most histories, in O(n log n) for n operations.
+2. `exact` computes what each read has to see, and `arrange` finds an order that allows it, or a cycle. That takes
+   O(n s) for s sessions.
+3. If values repeat, a read may have returned one of several writes. `bounds` finds reads that are stale whichever it
+   was. Otherwise `attribution` searches the choices, which is exponential at worst.
+
+`explain` describes a violation, and `obligations` counts the reads that tested each guarantee. Sequential consistency
+has its own algorithm, in `sequential`.
 """
 
 from typing import TYPE_CHECKING
