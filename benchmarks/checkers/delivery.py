@@ -1,6 +1,6 @@
 """Measure the checkers of Kafka's logs and of watch streams.
 
-    python benchmarks/checkers/delivery.py            the table of docs/explanation/performance.md
+    python benchmarks/checkers/delivery.py
     python benchmarks/checkers/delivery.py 100000     with that many records
 
 A record is a message in a send, poll or drain, or an event in a stream. Each message is sent, polled by two consumers
