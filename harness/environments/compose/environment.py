@@ -283,6 +283,9 @@ def _list_project(client: DockerClient, options: Mapping[str, Any]) -> list[Entr
     def is_of_file(labels: Mapping[str, str]) -> bool:
         directory = Path(labels.get(f"{LABEL}.project.working_dir", ""))
         config_files = labels.get(f"{LABEL}.project.config_files", "").split(",")
+        # Compose 1 records a path as it was typed: relative to the user's directory, not to the project's.
+        if not Path(config_files[0]).is_absolute():
+            config_files.append(Path(config_files[0]).name)
         return file in [(directory / name).resolve() for name in config_files]
 
     project = os.environ.get("COMPOSE_PROJECT_NAME")
