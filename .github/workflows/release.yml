@@ -23,16 +23,11 @@ jobs:
       - uses: actions/setup-python@a26af69be951a213d495a4c3e4e4022e16d87065 # v5.6.0
         with:
           python-version: "3.11"
-      - run: make dist
+      - name: Build the wheel, and try it in a bare container
+        run: .ci/fresh-machine --wheel
       - name: The tag names the version
         if: github.ref_type == 'tag'
         run: test -f "dist/splitbrain-${GITHUB_REF_NAME#v}-py3-none-any.whl"
-      - name: Try the wheel away from the sources
-        run: |
-          python -m venv "$RUNNER_TEMP/trial"
-          "$RUNNER_TEMP/trial/bin/pip" install dist/*.whl
-          cd "$RUNNER_TEMP"
-          trial/bin/splitbrain demo
       - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         with:
           name: wheel
