@@ -122,7 +122,7 @@ class _Samples:
         first, *others = ({json.dumps(search(path, fields)) for fields in each} for each in self.rounds)
         constants = [json.loads(text) for text in sorted(first)]
         has_parts = all(constant and isinstance(constant, list | dict) for constant in constants)
-        if has_parts or len(first) > VALUES_MAX or any(other != first for other in others):
+        if has_parts or "NaN" in first or len(first) > VALUES_MAX or any(other != first for other in others):
             return []
         return constants if all(self._is_public(path, constant) for constant in constants) else []
 

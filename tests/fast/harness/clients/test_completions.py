@@ -8,7 +8,7 @@ import pytest
 from splitbrain.base.errors import SetupError
 from splitbrain.harness.clients import http_client
 from splitbrain.harness.clients.http import TRUNCATED, Response
-from splitbrain.harness.clients.http_conditions import find_unmet
+from splitbrain.harness.clients.http_conditions import derive_conditions, find_unmet
 from splitbrain.harness.clients.http_requests import parse_api
 from splitbrain.harness.clients.http_service import HttpService
 from splitbrain.harness.clients.program import NoResponseError, ProgramResponse
@@ -133,3 +133,9 @@ def test_an_argument_is_never_taken_for_the_result(f):
 @pytest.mark.parametrize("value", [True, False, None, 1, "true"])
 def test_a_derived_clause_is_met_only_if_it_is_true(value):
     assert find_unmet([["a", "b"]], {"a": True, "b": value}) == ([] if value is True else ["b"])
+
+
+def test_a_condition_that_was_derived_from_nan_accepts_it():
+    response = {"status": 200, "body": {"load": float("nan")}}
+    conditions = derive_conditions([[("read", response)]] * 2, quote=str)
+    assert find_unmet(conditions["read"], response) == []
