@@ -507,3 +507,13 @@ def test_without_logs_the_verdict_is_unknown(tmp_path):
     for verdict in (search_logs(None), search_logs(tmp_path / "missing"), search_logs(tmp_path, pattern="(")):
         assert verdict.answer == "unknown"
         assert verdict.reason
+
+
+@pytest.mark.parametrize("later_lines", [0, 200])
+def test_a_panic_includes_its_message_from_the_next_line(tmp_path, later_lines):
+    (tmp_path / "n1").mkdir()
+    panic = "thread 'main' panicked at src/log.rs:7:5:\nthe log has a gap\n"
+    (tmp_path / "n1" / "server.log").write_text("started\n" * 100 + panic + "started\n" * later_lines)
+    [anomaly] = search_logs(tmp_path).anomalies
+    assert anomaly.certificate["line"] == 101
+    assert "the log has a gap" in anomaly.sentence

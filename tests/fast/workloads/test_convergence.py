@@ -3,6 +3,7 @@
 import math
 
 import pytest
+from msgspec.structs import replace
 
 from splitbrain import run_plan
 from splitbrain.checkers.core.protocol import Budget
@@ -100,3 +101,18 @@ def test_a_node_that_no_longer_responds_may_have_caught_up(model, empty, full, e
     verdict = Eventual().check(counterexample.history(), Budget(60))
     assert verdict.answer == answer
     assert verify(counterexample.history(), verdict, Eventual()) == []
+
+
+def test_the_final_reads_wait_longer_while_a_backlog_drains(run_lagging, monkeypatch):
+    invoke = LaggingObjects.invoke
+
+    async def invoke_with_backlog(objects, op):
+        if op.f == "read":
+            return await invoke(objects, op)
+        completion = await invoke(objects, replace(op, time=op.time * 100))  # a second of writes takes 100 s to show
+        return op.ok(completion.value)
+
+    monkeypatch.setattr(LaggingObjects, "invoke", invoke_with_backlog)
+    result, seconds = run_lagging(0)
+    assert result.outcome == "valid"
+    assert seconds > 2 * CONVERGE_S

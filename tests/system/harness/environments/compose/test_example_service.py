@@ -16,11 +16,14 @@ from splitbrain.harness.environments.docker.images import LOCAL_BASE
 pytestmark = [pytest.mark.docker, pytest.mark.extended]
 EXAMPLE = Path(__file__).parents[5] / "examples" / "service"
 COMPOSE = ["docker-compose"] if shutil.which("docker-compose") else ["docker", "compose"]
-FAULTS = ["--nemesis", "lost-response", "--target", "db", "--interval", "1", "--fault-duration", "3"]
+FAULTS = ["--target", "db", "--interval", "1", "--fault-duration", "3"]
 
 
-@pytest.mark.parametrize(("mistake", "code"), [("", 0), ("retry", 1)])
-def test_only_a_retry_without_its_key_duplicates_an_item(tmp_path, mistake, code):
+@pytest.mark.parametrize(
+    ("nemesis", "mistake", "code"),
+    [("lost-response", "", 0), ("lost-response", "retry", 1), ("truncated-response,held-response", "", 0)],
+)
+def test_only_a_retry_without_its_key_duplicates_an_item(tmp_path, nemesis, mistake, code):
     variables = {"MISTAKE": mistake, "COMPOSE_PROJECT_NAME": f"example-{os.getpid()}"}
     with connect() as client:
         variables["BASE"] = LOCAL_BASE if client.images.list(LOCAL_BASE) else ""
@@ -28,12 +31,13 @@ def test_only_a_retry_without_its_key_duplicates_an_item(tmp_path, mistake, code
     command = [sys.executable, "-m", "splitbrain", "run", "plan.toml", *FAULTS, "--time-limit", "15", "--seed", "1"]
     try:
         run([*COMPOSE, "up", "--detach", "--build"])
-        assert run([*command, "--store", str(tmp_path)], check=False).returncode == code
+        assert run([*command, "--nemesis", nemesis, "--store", str(tmp_path)], check=False).returncode == code
     finally:
         run([*COMPOSE, "down", "--timeout", "0"])
 
     faults = json.loads((tmp_path / "latest" / "verdict.json").read_text())["faults"]
-    assert any(fault["nodes"] == ["n2"] and fault["proven"] for fault in faults)
+    proven = {fault["kind"] for fault in faults if fault["nodes"] == ["n2"] and fault["proven"]}
+    assert proven == set(nemesis.split(","))
     if mistake:
         counterexample = json.loads((tmp_path / "latest" / "counterexample.json").read_text())
         assert counterexample["groups"][0]["name"] == "duplicate-element"
