@@ -77,8 +77,8 @@ class FaultFacts(msgspec.Struct, frozen=True, omit_defaults=True):
             recovering": also if it was started just after the fault. "until restarted": if it ran during the fault,
             at any time until its next start; it may also refuse to serve. "permanent": at any later time, without
             recovering.
-        voids_guarantees: Whether it is outside every system's fault model. Any later anomaly, on any node, is reported
-            as expected.
+        voids_guarantees: Whether it is outside every system's fault model. Any later anomaly, on any node, makes the
+            run untested.
         loses_unsynced: Whether its nodes lose power, and with it all data that they have not synced.
         noun: What one such fault is called, such as "power loss". Its plural is regular. Empty for "NAME fault".
         verbs: The wording for its nodes in a counterexample; null for the default of its effect.
