@@ -1,7 +1,7 @@
 """Takes the pictures of the README and the tutorial from the pages of real runs: `make pictures`.
 
 Each function below types the commands of one page of the tutorial in an empty directory. All need Chromium, `etcd`
-needs a Docker engine, and the last three need network namespaces. `make pictures ONLY=demo` runs only that function.
+and `sentinel` need Docker, and the last three need network namespaces. `make pictures ONLY=demo` runs only one.
 """
 
 from __future__ import annotations
@@ -56,13 +56,23 @@ def photograph(
 
 
 def picture_demo(directory: Path) -> None:
-    """The second run of `make demo`, and the tutorial's run that loses writes."""
-    run_splitbrain("demo", directory, exit_code=0)
+    """The tutorial's run that loses writes."""
     report = directory / "store/latest/report.html"
-    photograph(report, "report-light", height=650)
-    photograph(report, "report-dark", height=650, scheme="dark")
     run_splitbrain("run --nemesis partition --target leader --replication async --seed 11", directory, exit_code=1)
     photograph(report, "timeline", height=590, heading="Timeline")
+
+
+def picture_sentinel(directory: Path) -> None:
+    """The README's split brain."""
+    compose = ["docker", "compose", "-f", str(directory / "examples/sentinel/docker-compose.yml")]
+    try:
+        subprocess.run([*compose, "up", "--detach"], check=True)  # noqa: S603
+        run_splitbrain("run examples/sentinel/plan.toml", directory, exit_code=1)
+    finally:
+        subprocess.run([*compose, "down", "--volumes"], check=True)  # noqa: S603
+    report = directory / "store/latest/report.html"
+    photograph(report, "split-brain-light", height=760)
+    photograph(report, "split-brain-dark", height=760, scheme="dark")
 
 
 def picture_etcd(directory: Path) -> None:
@@ -93,6 +103,7 @@ def picture_nightly(directory: Path) -> None:
 
 PICTURES = {
     "demo": picture_demo,
+    "sentinel": picture_sentinel,
     "etcd": picture_etcd,
     "server": picture_server,
     "hunt": picture_hunt,

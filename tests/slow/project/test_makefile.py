@@ -24,11 +24,9 @@ def make(*words: str) -> str:
 
 
 def list_readme_output() -> list[str]:
-    """The lines of both runs that README.md quotes."""
-    blocks = re.findall(
-        r"^    (?:VALID|VIOLATION) .*\n(?:(?:    .*)?\n)+?(?=\S)", text(Path("README.md")), re.MULTILINE
-    )
-    assert len(blocks) == 2
+    """The lines of the valid run that README.md quotes."""
+    blocks = re.findall(r"^    VALID .*\n(?:(?:    .*)?\n)+?(?=\S)", text(Path("README.md")), re.MULTILINE)
+    assert len(blocks) == 1
     return [line.removeprefix("    ") for block in blocks for line in block.splitlines()]
 
 
