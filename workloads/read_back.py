@@ -21,6 +21,7 @@ import msgspec
 
 from splitbrain.generator import BUSY, Context, Generator, Pending
 from splitbrain.history.op import FINAL_READS_TIMED_OUT, NEMESIS, Op
+from splitbrain.history.reasons import Reason
 from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.interfaces.protocols import Option
 from splitbrain.plan import Plan
@@ -70,6 +71,7 @@ class PendingRead:
         targets: The nodes left to try in this round. The first is in progress.
         failed: The nodes that failed in this round.
         has_response: Whether any node has responded so far.
+        was_throttled: Whether a node has throttled it. It is then retried until the time is up.
         due_ns: The end of the pause before this round.
     """
 
@@ -77,6 +79,7 @@ class PendingRead:
     targets: tuple[TargetNode, ...]
     failed: tuple[str, ...] = ()
     has_response: bool = False
+    was_throttled: bool = False
     round: int = 1
     due_ns: int = 0
 
@@ -139,6 +142,8 @@ class ReadBack:
             return self
         target = read.targets[0]
         read = replace(read, targets=read.targets[1:])
+        if event.reason is Reason.THROTTLED:
+            read = replace(read, was_throttled=True)
         after = self
         if event.type == "ok":
             expected = read.final_read.expected
@@ -180,7 +185,8 @@ class ReadBack:
                 return replace(self._end_read(thread), unresponsive=self.unresponsive | set(to_retry))
         else:
             to_retry = self.nodes  # an unresponsive node may have become the leader
-            if read.round >= ROUNDS_MAX:
+            keeps_trying = read.was_throttled and now_ns < (self.end_ns or 0)
+            if read.round >= ROUNDS_MAX and not keeps_trying:
                 return replace(self._end_read(thread), no_response_count=self.no_response_count + 1)
         due_ns = now_ns + round(PAUSE_S * 1e9)
         next_round = replace(read, targets=to_retry, failed=(), round=read.round + 1, due_ns=due_ns)
