@@ -20,14 +20,16 @@ from splitbrain.checkers.core.recheck import recheck
 from splitbrain.history import History
 from splitbrain.history.functions import is_read_only
 from splitbrain.history.op import NEMESIS, Op, encode_canonical
-from splitbrain.history.operations import FAIL
+from splitbrain.history.operations import FAIL, OK
 from splitbrain.history.reasons import Reason
 from splitbrain.verdicts.anomalies import find_kind
-from splitbrain.verdicts.verdict import AnomalyKind, Verdict
+from splitbrain.verdicts.verdict import CHECKER_FAILURES, AnomalyKind, Verdict
 
 UPDATES: Final = "updates"
 VALUES: Final = "values"
 """The `Verdict.checker` of the two passes."""
+ORDER_CHECKS: Final = (("linearizability",), ("transactions",))
+"""The `CheckerInfo.checked` of the checkers that can decide a history without any reads."""
 CONFLICTING_UPDATES: Final = AnomalyKind(
     name="conflicting-updates",
     headline="Conflicting updates",
@@ -49,7 +51,7 @@ def find_hidden_violations(
 
     If the system `compares_by_reading`, a compare-and-set that found another value counts as a read too.
     """
-    suitable = [checker for checker in checkers if checker.info.checked in (("linearizability",), ("transactions",))]
+    suitable = [checker for checker in checkers if checker.info.checked in ORDER_CHECKS]
     if not suitable:
         return
     updates = _remove_reads(history, compares_by_reading=compares_by_reading)
@@ -66,12 +68,16 @@ def find_violation(history: History, checkers: Sequence[Checker], budget: Budget
     """Return the first violation; None if there is none, or the history holds too little to show one.
 
     Raises:
-        UndecidedError: The time limit expired, or the verifier refuted the violation.
+        UndecidedError: The time limit expired, a checker failed or gave up, or the verifier refuted the violation.
     """
     for checker in checkers:
         verdict = run_checker(history, checker, budget)
         if verdict.answer == "unknown" and budget.spent():
             raise UndecidedError("the time limit expired; raise --check-timeout")
+        if verdict.answer == "unknown" and verdict.role != "advisory":
+            is_decidable = checker.info.checked in ORDER_CHECKS and OK in history.operations.status
+            if is_decidable or verdict.counts.get(CHECKER_FAILURES):
+                raise UndecidedError(verdict.reason.rstrip("."))
         if verdict.answer == "invalid":
             problem, not_rechecked = recheck(history, verdict, checker, budget.limit_s(VERIFICATION_HARD_LIMIT))
             if problem:
