@@ -54,7 +54,7 @@ class Campaign:
     Attributes:
         size: The number of runs; None if that depends on their results.
         nightly: The nightly run under which its runs are indexed; "" for the day on which each began.
-        file: As in `Manifest`.
+        file: As in `Record`.
         shard: Which shard of a larger campaign it is.
         identity: A hash of everything that determines its runs, from `identify`. It is equal for all shards.
         series: Set it if a later campaign replaces this one although its identity differs, as the next nightly run
@@ -137,7 +137,6 @@ def announce(campaign: Campaign, store: Path, directory: Run | None = None) -> m
         number=campaign.shard.number,
         count=campaign.shard.count,
         nightly=campaign.nightly,
-        file=campaign.file,
         planned=campaign.planned,
         directory="" if directory is None else directory.name_in_store,
         provisional_codes=campaign.provisional_codes,

@@ -21,7 +21,6 @@ from splitbrain.base.words import format_count
 from splitbrain.harness.campaigns.executors import choose_jobs, open_workers
 from splitbrain.harness.campaigns.headroom import JobRange
 from splitbrain.harness.campaigns.hunt.campaign import DEFAULT_LIMIT_S, Hunt
-from splitbrain.harness.campaigns.hunt.record import describe_hunt_configuration
 from splitbrain.harness.campaigns.nightly import summary
 from splitbrain.harness.campaigns.nightly.campaign import Nightly, NightlyConfiguration
 from splitbrain.harness.campaigns.nightly.file import (
@@ -147,10 +146,13 @@ def _build_nightly(
     configurations: Sequence[NightlyConfiguration], hunts: Sequence[Hunt], shard: Shard, file: Path, store: Path
 ) -> Nightly:
     """Build the campaign for the configurations. Hunts are separate campaigns, and get the same name."""
-    hunted = []
+    hunted: list[tuple[tuple[str, str], int]] = []
     for hunt in hunts:
         plan = hunt.describe_plan()
-        combination = (describe_hunt_configuration(plan).key, name_faults(plan.nemesis))
+        faults = name_faults(plan.nemesis)
+        if any(earlier == (hunt.configuration.key, faults) for earlier, _seed in hunted):
+            hunt.configuration = hunt.configuration.with_setting("name", plan.name or "")
+        combination = (hunt.configuration.key, faults)
         hunted.append((combination, plan.seed))
     nightly = Nightly(configurations, shard)
     nightly.file = os.path.relpath(file, store)

@@ -60,7 +60,7 @@ def update_record(run: Run, plan: Plan, result: Result, counterexample: Countere
     earlier = earlier_records[-1]
     record = make_record(run, plan, result, counterexample, nightly=earlier.nightly)
     record = msgspec.structs.replace(
-        record, configuration=earlier.configuration, expect=earlier.expect, finds=earlier.finds
+        record, configuration=earlier.configuration, expect=earlier.expect, finds=earlier.finds, file=earlier.file
     )
     try:
         run.write(index.RECORD, record.to_line())

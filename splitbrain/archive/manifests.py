@@ -26,7 +26,6 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
         began: With microseconds, to order attempts whose directories are named after the same second.
         number, count: As in --shard.
         nightly: The nightly run of its runs; "" unless it is one.
-        file: The path of its nightly file, relative to the store; "" without one.
         planned: For a nightly run: the combination and the seed of each run.
         directory: The campaign's own directory in the store; "" without one.
         provisional_codes: The exit codes that the summary recomputes, from the runs of all shards.
@@ -42,7 +41,6 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     number: int
     count: Annotated[int, msgspec.Meta(ge=1)]
     nightly: str = ""
-    file: str = ""
     planned: tuple[tuple[str, int], ...] = ()
     directory: str = ""
     provisional_codes: tuple[int, ...] = ()

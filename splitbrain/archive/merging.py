@@ -282,7 +282,7 @@ def _copy_runs(store: Path, jobs: Sequence[Job], nightly: str) -> list[Record]:
             shutil.copytree(directory, target, ignore=_find_special_files, dirs_exist_ok=True)
         except OSError as error:
             raise StoreError(f"Cannot copy {directory} into {store}: {error}.") from error
-    records = [msgspec.structs.replace(record, nightly=nightly) for job in jobs for record in job.records]
+    records = [msgspec.structs.replace(record, nightly=nightly, file="") for job in jobs for record in job.records]
     index.add(store, records)
     return records
 

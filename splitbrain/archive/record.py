@@ -131,6 +131,7 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         expect: Its expected outcome in the nightly run.
         finds: With "shows": the anomalies of which the nightly run expects one.
         nightly: The nightly run of its batch; "" for the date of `at`.
+        file: The path of its nightly file, relative to the store; "" without one.
         page: The file in `run` to show; "" once it was removed to save space.
         versions: Of splitbrain, Python and the system, with commits and image digests.
         operations: The number of client operations.
@@ -162,6 +163,7 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     expect: Expect = "may break"
     finds: tuple[str, ...] = ()
     nightly: str = ""
+    file: str = ""
     page: str = "report.html"
     versions: dict[str, str] = {}
     operations: int = 0
@@ -229,7 +231,7 @@ def name_nightly(
     combinations: Container[tuple[str, str]],
     earlier: Iterable[Record],
     seeds: Container[tuple[tuple[str, str], int | None]] | None = None,
-    unrelated: Container[str] = (),
+    file: str = "",
 ) -> str:
     """Name the nightly run of a batch: "2026-12-18", or "2026-12-18T143005" if it repeats a batch of that date.
 
@@ -240,12 +242,12 @@ def name_nightly(
         combinations: What it tests.
         earlier: The runs that the store has.
         seeds: For a shard: its combinations with their seeds. It repeats a batch only if it repeats one of these.
-        unrelated: The runs of other nightly files. A batch never repeats those, or it would hide their failures.
+        file: Its nightly file, if it has one. It never repeats the runs of another file.
     """
     day = began.date().isoformat()
     batches = [record for record in earlier if record.nightly.startswith(day)]
     current = max((record.nightly for record in batches), default=day)
-    related = [record for record in batches if record.run not in unrelated]
+    related = [record for record in batches if record.file in ("", file)]
     similar = [record for record in related if record.nightly == current and record.combination in combinations]
     repeats = any(seeds is None or (record.combination, record.seed) in seeds for record in similar)
     return f"{day}T{began:%H%M%S}" if repeats else current

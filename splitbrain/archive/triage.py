@@ -206,7 +206,7 @@ def triage(records: Iterable[Record], known_findings: Iterable[KnownFinding] = (
         known_findings: Findings that are known.
         until: The nightly run to look at; later ones are left out.
     """
-    past = [record for record in _assign_nightlies(records) if record.date <= until]
+    past = list(_carry_over_files([record for record in _assign_nightlies(records) if record.date <= until]))
     nightlies = sorted({record.date for record in past})
     if not nightlies:
         return Triage()
@@ -245,6 +245,24 @@ def _assign_nightlies(records: Iterable[Record]) -> Iterable[Record]:
         current = max(current, record.nightly)
         if not record.nightly and current.startswith(f"{record.date}T"):
             yield msgspec.structs.replace(record, nightly=current)
+        else:
+            yield record
+
+
+def _carry_over_files(records: Sequence[Record]) -> Iterable[Record]:
+    """Move the latest runs of each nightly file into the last nightly run of their date.
+
+    Otherwise, repeating one file would hide the failures of the others.
+    """
+    last_of_day = {}
+    last_of_file = {}
+    for nightly, file in sorted({(record.date, record.file) for record in records}):
+        last_of_day[day_of(nightly)] = nightly
+        last_of_file[day_of(nightly), file] = nightly
+    for record in records:
+        day = day_of(record.date)
+        if record.file and record.date == last_of_file[day, record.file]:
+            yield msgspec.structs.replace(record, nightly=last_of_day[day])
         else:
             yield record
 

@@ -25,6 +25,8 @@ def read_bounded(path: Path) -> bytes:
     Raises:
         OSError: It is unreadable, is not a regular file, or is larger than FILE_BYTES_MAX (EFBIG).
     """
+    if "\0" in str(path):
+        raise OSError(errno.EINVAL, "its name contains a NUL character")
     with open(path, "rb", opener=lambda name, flags: os.open(name, flags | os.O_NONBLOCK)) as file:
         return file.read(check_size(file))
 

@@ -35,7 +35,7 @@ from splitbrain.harness.campaigns.hunt.hunt_run import (
 )
 from splitbrain.harness.campaigns.hunt.instrumentation import TRACER
 from splitbrain.harness.campaigns.hunt.liveness import choose_recovery_limit_s, may_rerun
-from splitbrain.harness.campaigns.hunt.record import build_hunt_record
+from splitbrain.harness.campaigns.hunt.record import build_hunt_record, describe_hunt_configuration
 from splitbrain.harness.campaigns.hunt.space import GRID_FIELDS
 from splitbrain.harness.campaigns.hunt.subject import NO_FAULTS
 from splitbrain.harness.campaigns.hunt.swarm import Swarm
@@ -120,6 +120,7 @@ class Hunt(Campaign):
         findings: By their identity, in the order in which they were found.
         plans: The plan of each run with a new finding, by its number. Unlike a stored plan, it has its passwords.
         slow_runs: Those of them whose plan takes minutes to fail, because of a recovery limit that the hunt chose.
+        configuration: What identifies its findings in the index.
         report: The result, after the campaign.
     """
 
@@ -146,6 +147,7 @@ class Hunt(Campaign):
             PlanError, UsageError, InfrastructureError: As `prepare_test` does.
         """
         self.swarm = Swarm(fields, base_image)
+        self.configuration = describe_hunt_configuration(self.swarm.plan)
         self.findings: dict[str, HuntFinding] = {}
         self.plans: dict[int, Plan] = {}
         self.slow_runs: set[int] = set()
@@ -529,7 +531,8 @@ class Hunt(Campaign):
             page=str(directory.file(PAGE)),
         )
         write_report(directory, self.report)
-        return [build_hunt_record(directory, self.describe_plan(), self.report, nightly=self.nightly)]
+        record = build_hunt_record(directory, self.describe_plan(), self.report, nightly=self.nightly)
+        return [msgspec.structs.replace(record, configuration=self.configuration, file=self.file)]
 
     def describe_plan(self) -> Plan:
         """Return the plan that identifies this shard of the hunt in the index."""

@@ -15,8 +15,6 @@ from typing import Final
 import msgspec
 
 from splitbrain.archive import index
-from splitbrain.archive.jobs import list_directories, read_job
-from splitbrain.archive.manifests import is_manifest_directory
 from splitbrain.archive.record import Expect, Record, RunConfiguration, name_faults, name_nightly
 from splitbrain.base import clock
 from splitbrain.harness.campaigns.options import WHOLE, Shard
@@ -48,14 +46,16 @@ class ConfigurationRun(PlannedRun[None]):
         expect: The expected outcome.
         finds: With "shows": anomaly types, of which it should show one.
         configuration: The index of its configuration in the nightly run, from 0.
-        is_variant: Whether another configuration differs only in what `configuration_of` leaves out, such as the
+        is_variant: Whether an earlier configuration differs only in what `configuration_of` leaves out, such as the
             load or the listed faults. Its name then identifies its findings too.
+        file: As in `Record`.
     """
 
     expect: Expect = "may break"
     finds: tuple[str, ...] = ()
     configuration: int = 0
     is_variant: bool = False
+    file: str = ""
 
     @property
     def combination(self) -> tuple[str, str]:
@@ -95,7 +95,9 @@ class ConfigurationRun(PlannedRun[None]):
         if not record.nightly:
             return record
         configuration = self._distinguish(record.configuration)
-        return msgspec.structs.replace(record, configuration=configuration, expect=self.expect, finds=self.finds)
+        return msgspec.structs.replace(
+            record, configuration=configuration, expect=self.expect, finds=self.finds, file=self.file
+        )
 
     def _distinguish(self, configuration: RunConfiguration) -> RunConfiguration:
         return configuration.with_setting("name", self.plan.name or "") if self.is_variant else configuration
@@ -192,7 +194,7 @@ class Nightly(Campaign):
             if part.needs_run():
                 plan = part.configuration.build_plan(part.numbers[part.begun])
                 part.begun += 1
-                return replace(part.configuration.planned_run, plan=plan, configuration=position)
+                return replace(part.configuration.planned_run, plan=plan, configuration=position, file=self.file)
         return None
 
     def add(self, planned_run: ConfigurationRun, result: WorkerResult[None]) -> None:
@@ -215,9 +217,7 @@ class Nightly(Campaign):
         # Shards may share a store. Another shard's runs of these combinations have other seeds, and are part of the
         # same nightly run.
         own_seeds = None if self.shard == WHOLE else {*planned, *hunted}
-        manifests = read_job(store, filter(is_manifest_directory, list_directories(store))).manifests.values()
-        unrelated = {run for manifest in manifests if manifest.file not in ("", self.file) for run in manifest.made}
-        self.nightly = name_nightly(clock.utc_now(), combinations, index.read(store, verify=True), own_seeds, unrelated)
+        self.nightly = name_nightly(clock.utc_now(), combinations, index.read(store, verify=True), own_seeds, self.file)
         self.planned = tuple((", ".join(combination), seed) for combination, seed in planned)
         self.series = identify([_describe(configuration, seed=0) for configuration in self._configurations])
         self.provisional_codes = SUMMARY_CODES

@@ -24,7 +24,6 @@ from __future__ import annotations
 import os
 import re
 import textwrap
-from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import date
@@ -133,18 +132,19 @@ class WrittenConfiguration:
 
 
 def resolve_configurations(configurations: Sequence[WrittenConfiguration], runs: int) -> list[NightlyConfiguration]:
-    """Resolve each configuration, and keep apart those that would share their findings."""
+    """Resolve each configuration. One that would share the findings of an earlier one becomes a variant."""
     resolved = []
+    combinations = set()
     for written in configurations:
         try:
-            resolved.append(written.resolve(runs))
+            configuration = written.resolve(runs)
         except PlanError as error:
             raise PlanError(f"Configuration {written.fields['name']!r}: {error}") from error
-    counts = Counter(each.planned_run.combination for each in resolved)
-    return [
-        replace(each, planned_run=replace(each.planned_run, is_variant=counts[each.planned_run.combination] > 1))
-        for each in resolved
-    ]
+        planned_run = configuration.planned_run
+        planned_run = replace(planned_run, is_variant=planned_run.combination in combinations)
+        combinations.add(planned_run.combination)
+        resolved.append(replace(configuration, planned_run=planned_run))
+    return resolved
 
 
 def _list_anomalies(test: Test) -> Iterator[str]:

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from splitbrain.archive import index
+from splitbrain.base.errors import StoreError
 from splitbrain.checkers.durability.checker import Durability
 from splitbrain.harness.campaigns.nightly.file import (
     NightlyFile,
@@ -100,3 +102,36 @@ def test_configurations_that_differ_only_in_their_listed_faults_are_kept_apart()
     written = tuple({"faults": [{"kind": "kill", "at_s": 1, "target": target}]} for target in ("leader", "all"))
     first, second = resolve_configurations(list_configurations(NightlyFile(written), 1, lambda name: {}), runs=1)
     assert first.planned_run.combination != second.planned_run.combination
+
+
+def test_an_added_variant_leaves_the_findings_of_the_first_configuration_alone():
+    def identify_first(*written):
+        configurations = list_configurations(NightlyFile(written), 1, lambda name: {})
+        return resolve_configurations(configurations, runs=1)[0].planned_run.combination
+
+    assert identify_first({}) == identify_first({}, {"rate": 50})
+
+
+def test_hunts_that_differ_only_in_their_load_are_kept_apart():
+    hunts = [f"[[hunts]]\nruns = 1\nplan = {{ rate = {rate}, time_limit_s = 1 }}\n" for rate in (50, 60)]
+    Path("nightly.toml").write_text("".join(hunts))
+    main(["nightly", "nightly.toml"])
+    first, second = index.read(Path("store"))
+    assert first.combination != second.combination
+
+
+def test_an_allowed_anomaly_does_not_pass_if_the_check_without_reads_is_undecided(monkeypatch):
+    checkers = 'check = ["linearizability"]'
+    assert run_nightly(WEAK, checkers) == 0
+    unknown = Verdict(checker="linearizability", answer="unknown", reason="it ran out of memory.")
+    monkeypatch.setattr("splitbrain.harness.analysis.without_reads.run_checker", lambda *_: unknown)
+    assert run_nightly(WEAK, checkers) == 2
+
+
+def test_a_nightly_run_does_not_pass_without_its_reports(monkeypatch):
+    monkeypatch.setattr("splitbrain.harness.publishing.saving.write_reports", Mock(side_effect=StoreError("Full.")))
+    assert run_nightly(SAFE, "") == 255
+
+
+def test_a_nul_in_the_name_of_a_plan_file_is_rejected():
+    assert run_nightly(r'plan = "a\u0000.toml"', "") == 254

@@ -58,6 +58,7 @@ def test_only_the_same_file_replaces_a_failed_summary(configuration, exit_code, 
     Path("cart.toml").write_text(PLAN)
     passing = 'plan = "cart.toml"\n[[configurations]]\n'
     assert run("first.toml", f"{passing}[[configurations]]\n{configuration}") == exit_code
-    assert run("second.toml", passing) != 0
-    assert element in Path("store/nights/latest.xml").read_text()
+    for _ in range(2):
+        assert run("second.toml", passing) != 0
+        assert element in Path("store/nights/latest.xml").read_text()
     assert run("first.toml", passing) == 0
