@@ -65,7 +65,8 @@ class MatrixRun(ConfigurationRun):
             return False
         if result.outcome == "violation" and not self.guaranteed:
             return True
-        # A configuration that sends every read to the leader is tested, too, although its sessions never switch nodes.
+        if any(row.outcome == "untested" and row.guarantee in self.guaranteed for row in result.guarantees):
+            return False
         is_tested = bool(result.requirements) and all(gap.is_tolerated for gap in result.gaps)
         answers = results_by_guarantee(result.verdicts)
         return is_tested and all(answers.get(guarantee) == "valid" for guarantee in self.guaranteed)

@@ -10,6 +10,7 @@ from splitbrain.guarantees.table import GuaranteeStatus
 from splitbrain.harness.campaigns.nightly import matrix as rows
 from splitbrain.harness.campaigns.planned_runs import WorkerResult
 from splitbrain.harness.cli import main
+from splitbrain.harness.health.recorded_run import RecordedRun
 from splitbrain.harness.planning.selection import select
 from tests.support.campaigns import execute_runs_here, make_here
 
@@ -106,3 +107,10 @@ def test_a_dry_run_of_a_matrix_runs_nothing(tmp_path, capsys) -> None:
 def test_bad_arguments_get_a_one_line_error(words, message, capsys) -> None:
     assert main(["run", "--matrix", *words]) == 254
     assert message in capsys.readouterr().err
+
+
+def test_a_row_with_an_untested_guarantee_is_undecided(matrix, monkeypatch):
+    assert matrix("--only", LEADER_ONLY)[0] == 0
+    monkeypatch.setattr(RecordedRun, "may_read_replicas", True)
+    monkeypatch.setattr(RecordedRun, "unread_replicas", ["n2"])
+    assert matrix("--only", LEADER_ONLY)[0] == 2
