@@ -32,6 +32,7 @@ from splitbrain.observations.servers import (
     Servers,
     to_event,
 )
+from splitbrain.verdicts.fault_facts import find_facts
 
 POLL_S: Final = 0.3
 RESTART_FACTOR: Final = 2.0
@@ -65,6 +66,7 @@ class ServerWatch:
         self._slow_starts: list[Overrun] = []
         self._leaders: list[str] = []
         self._terms: dict[str, int] = {}  # by node, the last term in which it was seen as the leader
+        self._latest_term = 0
         self._is_complete = False
 
     def begin(self) -> None:
@@ -169,12 +171,19 @@ class ServerWatch:
         leader = status.leader
         if leader is None:
             return status
-        if self._terms.get(leader) == status.term and status.term < self._terms[self._leaders[-1]]:
+        if self._terms.get(leader) == status.term and status.term < self._latest_term:
             return replace(status, leader=None, claimants=status.claimants | {leader})
         self._terms[leader] = status.term
+        self._latest_term = status.term
         if self._leaders[-1:] != [leader]:
             self._leaders.append(leader)
         return status
+
+    def on_event(self, event: Op) -> None:
+        """Forget the terms of the nodes that a fault has crashed. They may count terms from the beginning again."""
+        if event.starts and event.type == "ok" and find_facts(event.starts).crashes:
+            for node in event.value.get("nodes", ()):
+                self._terms.pop(node, None)
 
     def record(self, recorder: Recorder) -> None:
         """Add what was seen to the history, as its last events. Call it however the run ended."""

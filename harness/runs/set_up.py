@@ -98,7 +98,7 @@ class SetUp:
         first_leader = (await self.test.cluster_status(cluster)).leader if script.has_triggers else None
 
         recorder = self._open_history()
-        recorder.listeners += [holders.event, nemesis.phases.on_event, self.test.clients.on_event]
+        recorder.listeners += [holders.event, nemesis.phases.on_event, servers.on_event, self.test.clients.on_event]
         if conditions := self.test.clients.derived_conditions:
             recorder.record(Op(process=NEMESIS, type="info", f=DERIVED_CONDITIONS, value=conditions))
         servers.begin()

@@ -2,11 +2,13 @@
 
 import asyncio
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
 from splitbrain.harness.faults.leaders import Leaders
 from splitbrain.harness.runs.server_watch import ServerWatch
+from splitbrain.history.op import NEMESIS, Op
 from splitbrain.interfaces.product_protocol import Status
 from splitbrain.interfaces.system import System
 from splitbrain.observations.circumstances import ClusterStatus
@@ -37,3 +39,18 @@ def test_the_timeline_gets_each_new_leader(claims, leaders, monkeypatch):
 
     asyncio.run(watch())
     assert [event.value["node"] for event in events] == leaders
+
+
+@pytest.mark.parametrize(("kind", "leader"), [("kill", "n1"), ("pause", None)])
+def test_only_a_restarted_node_may_lead_again_in_an_old_term(kind, leader):
+    statuses = [ClusterStatus("n1", term=1), ClusterStatus("n2", term=2), ClusterStatus("n1", term=1)]
+
+    async def watch():
+        test = SimpleNamespace(system=System(), cluster_status=AsyncMock(side_effect=statuses))
+        servers = ServerWatch(test, cluster=None)
+        await servers.cluster_status()
+        await servers.cluster_status()
+        servers.on_event(Op(process=NEMESIS, type="ok", f=f"start-{kind}", value={"nodes": ["n1", "n2"]}))
+        return await servers.cluster_status()
+
+    assert asyncio.run(watch()).leader == leader
