@@ -298,9 +298,14 @@ class Deployment:
                     has_warned = True
                 await asyncio.sleep(POLL_S)
 
-        if not members.formed and await self.needs_forming(cluster):
+        async def explain_not_listening() -> str:
             servers = [node for node in members.nodes if node.name not in cluster.backend_nodes]
-            await wait_for(lambda: _find_unreachable_nodes(servers))
+            if options.get("only_leader_answers") and loop.time() - began_s > timeout_s / 2:
+                servers = servers[:1]  # followers may never listen
+            return await _find_unreachable_nodes(servers)
+
+        if not members.formed and await self.needs_forming(cluster):
+            await wait_for(explain_not_listening)
             left_s = timeout_s - (loop.time() - began_s)
             await self._form(cluster, options, left_s)
         await wait_for(lambda: self.explain_not_ready(cluster))

@@ -111,7 +111,8 @@ def listening():
 
 
 def wait_ready(cluster, *words, timeout_s=60):
-    asyncio.run(SYSTEM.with_plan(parse_own(*words).plan).wait_ready(cluster, {}, timeout_s))
+    test = parse_own(*words)
+    asyncio.run(SYSTEM.with_plan(test.plan).wait_ready(cluster, test.settings, timeout_s))
 
 
 def test_the_init_command_runs_once_before_a_leader_is_needed(listening, tmp_path, monkeypatch):
@@ -225,3 +226,12 @@ def test_once_a_follower_has_listened_all_must(is_late, monkeypatch):
         assert asyncio.run(system.explain_not_ready(cluster)) == ""
     open_ports = {1, 2}
     assert "n3: nothing listens" in asyncio.run(system.explain_not_ready(cluster))
+
+
+def test_the_init_command_runs_without_followers_if_only_the_leader_serves(tmp_path, monkeypatch):
+    monkeypatch.setattr("splitbrain.harness.products.custom_server.FOLLOWER_WAIT_S", 0)
+    with socket.create_server(("127.0.0.1", 0)) as leader:
+        addresses = {"n1": leader.getsockname(), "n2": ("127.0.0.1", 1)}
+        cluster = ClusterAt(addresses, members=members_at(addresses, {}))
+        wait_ready(cluster, "--only-leader-answers", "true", "--init-command", f"touch {tmp_path}/formed", timeout_s=4)
+    assert (tmp_path / "formed").exists()
