@@ -338,7 +338,12 @@ def summarize_state(descendants: dict[int, str]) -> Literal["running", "paused",
     return "running"
 
 
-def send_signal(pids: Iterable[int], signal_number: signal.Signals) -> None:
+def parse_signal(text: str) -> int:
+    """Return the number of a signal such as "SIGINT" or "37"."""
+    return int(text) if text.isdecimal() else signal.Signals[text]
+
+
+def send_signal(pids: Iterable[int], signal_number: int) -> None:
     """Signal the processes that still exist."""
     for pid in pids:
         with contextlib.suppress(OSError):
@@ -440,7 +445,7 @@ def supervise(command: ServerCommand, started: Callable[[], object]) -> int:
         return CANNOT_START
     # The stop runs on a thread, because the processes that end must be reaped meanwhile.
     list_pids = partial(find_descendants, os.getpid())
-    stop = threading.Thread(target=stop_gracefully, args=(list_pids, signal.Signals[command.stop_signal]), daemon=True)
+    stop = threading.Thread(target=stop_gracefully, args=(list_pids, parse_signal(command.stop_signal)), daemon=True)
     is_stopping = False
 
     def begin_stop(*_: object) -> None:
@@ -514,7 +519,7 @@ def read_tail(log: Path) -> str:
 # ── asking a program to exit ─────────────────────────────────────────────────────────────────────────────────────────
 
 
-def stop_gracefully(list_pids: Callable[[], Iterable[int]], stop_signal: signal.Signals) -> None:
+def stop_gracefully(list_pids: Callable[[], Iterable[int]], stop_signal: int) -> None:
     """Send the stop signal to the server among a program's processes, and later to what it leaves behind.
 
     In `sh -c "./server | tee log"`, the shell would die of the signal without passing it on, and `tee` would take the
@@ -540,7 +545,7 @@ def stop_gracefully(list_pids: Callable[[], Iterable[int]], stop_signal: signal.
         remaining.intersection_update(list_pids())
 
 
-def find_servers(pids: Iterable[int], stop_signal: signal.Signals) -> set[int]:
+def find_servers(pids: Iterable[int], stop_signal: int) -> set[int]:
     """Choose the topmost processes that handle the signal. If none does, choose the topmost that are not shells."""
     statuses = {pid: status for pid in pids if (status := read_stat(pid))}
     handlers = set()
@@ -566,7 +571,7 @@ def _is_shell(pid: int) -> bool:
     return Path(os.fsdecode(argv[0])).name in SHELLS
 
 
-def _has_signal(signals: int, signal_number: signal.Signals) -> bool:
+def _has_signal(signals: int, signal_number: int) -> bool:
     return bool(signals >> (signal_number - 1) & 1)
 
 
@@ -581,7 +586,7 @@ def list_container(container: str) -> dict[int, ProcessStatus]:
     return statuses
 
 
-def stop_container_gracefully(container: str, stop_signal: signal.Signals) -> None:
+def stop_container_gracefully(container: str, stop_signal: int) -> None:
     """As `stop_gracefully`, for a container that shares our processes.
 
     The engine kills all its processes when the first one ends. So if that is only a shell around the server, it is
@@ -720,7 +725,7 @@ def main(verb: str, arguments: Sequence[str]) -> int:
         sys.stdout.write(find_missing(**json.load(sys.stdin.buffer)))
     elif verb == "ask":
         container, signal_name = arguments
-        run_in_background(partial(stop_container_gracefully, container, signal.Signals[signal_name]))
+        run_in_background(partial(stop_container_gracefully, container, parse_signal(signal_name)))
     elif verb == "own":
         chown_directory(*arguments)
     elif verb == "note":

@@ -10,9 +10,13 @@ from collections.abc import Sequence
 from typing import Final
 
 from splitbrain.base.errors import PlanError
+from splitbrain.harness.products.placeholders import QUOTED
 from splitbrain.interfaces.product_protocol import Image
 
 VARIABLE: Final = re.compile(r"(?:^|(?<==))\$(?:([A-Za-z_]\w*)|\{([A-Za-z_]\w*)\})$")
+LITERAL_DOLLAR: Final = "\0"
+"""Stands for a dollar sign in single quotes or after a backslash, while variables are expanded."""
+REAL_TIME_SIGNALS: Final = {"RTMIN": 34, "RTMAX": 64}
 COMMAND_END: Final = re.compile(r"[|;#\n]|(?<![&>])&(?![&>])")
 """Shell syntax after which appended arguments would miss the server. Before `&&`, a script only prepares."""
 
@@ -23,14 +27,20 @@ def split_words(flag: str, text: str) -> list[str]:
     Raises:
         PlanError: A quote is not closed, or a variable is not set.
     """
+    text = QUOTED.sub(_hide_literal_dollars, text)
     if re.search(r"""=["']?\$\{\w+:?-""", text):
         raise PlanError(f"{flag} has no shell, so a variable cannot have a default.")
     try:
-        return [VARIABLE.sub(lambda match: os.environ[match[1] or match[2]], word) for word in shlex.split(text)]
+        words = [VARIABLE.sub(lambda match: os.environ[match[1] or match[2]], word) for word in shlex.split(text)]
     except ValueError as error:
         raise PlanError(f"{flag}: {str(error).lower()}.") from error
     except KeyError as error:
         raise PlanError(f"{flag}: the environment variable {error.args[0]} is not set.") from error
+    return [word.replace(LITERAL_DOLLAR, "$") for word in words]
+
+
+def _hide_literal_dollars(quoted: re.Match[str]) -> str:
+    return quoted[0] if quoted[0].startswith('"') else quoted[0].replace("$", LITERAL_DOLLAR)
 
 
 def parse_variables(text: str) -> dict[str, str]:
@@ -94,6 +104,9 @@ def choose_port(image: Image, protocol_port: int, *, is_passed: bool) -> int:
 
 
 def find_stop_signal(image: Image) -> str:
-    """Return the name of the image's STOPSIGNAL, which may be written as "SIGINT", "INT" or "2"; else "SIGTERM"."""
+    """Return the name of the image's STOPSIGNAL, or the number of a real-time signal; by default "SIGTERM"."""
     written = image.stop_signal.upper().removeprefix("SIG")
-    return next((each.name for each in signal.Signals if written in (each.name[3:], str(each.value))), "SIGTERM")
+    if match := re.fullmatch(r"(RTMIN|RTMAX)([+-]\d+)?", written):
+        return str(REAL_TIME_SIGNALS[match[1]] + int(match[2] or 0))
+    default = written if written.isdecimal() else "SIGTERM"
+    return next((each.name for each in signal.Signals if written in (each.name[3:], str(each.value))), default)

@@ -347,6 +347,8 @@ class CustomServer(System):
             on_node = path.relative_to(root) if ROOT_MARK in name else path
             if not path.exists():
                 raise PlanError(f"--server-files: there is no {name!r}.")
+            if path.resolve() == Path("/"):
+                raise PlanError("--server-files cannot copy the root directory. Name the files that the server needs.")
             if on_node.is_absolute() or ".." in on_node.parts:
                 if path.name == "..":
                     path = path.resolve()

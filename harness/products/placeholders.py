@@ -41,6 +41,7 @@ WORD_BEFORE_COLON: Final = re.compile(r"(?<![$%{])\{([A-Za-z][\w-]*):")
 ANOTHER_PORT: Final = re.compile(r"port[_-]?(\d+)|port[_-](\w+)|(\w+?)[_-]?port", re.IGNORECASE)
 """Matches "port2", "port_raft" and "raft_port"."""
 QUOTED: Final = re.compile(r"""\\.|'[^']*'|"(?:\\.|[^"\\])*\"""", re.DOTALL)
+DEPTH_MAX: Final = 50
 SIMILARITY_MIN: Final = 0.75
 SYNONYMS: Final = {
     "{number}": "id index n i num nr node_id node_index node_number node_num nodeid server_id",
@@ -216,6 +217,8 @@ def _find_closing_brace(command: str, start: int) -> int | None:
     depth = 1
     for index in range(start, len(command)):
         depth += {"{": 1, "}": -1}.get(command[index], 0)
+        if depth > DEPTH_MAX:
+            raise PlanError(f"Placeholders are nested too deeply: more than {DEPTH_MAX} levels.")
         if depth == 0:
             return index
     return None

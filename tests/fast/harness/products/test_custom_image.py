@@ -13,8 +13,9 @@ from splitbrain.base.errors import UsageError
 from splitbrain.harness import cli
 from splitbrain.harness.analysis.results import format_title
 from splitbrain.harness.cli.plan_arguments import parse
+from splitbrain.harness.environments import server
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
-from splitbrain.harness.products.custom_image import build_command, choose_port
+from splitbrain.harness.products.custom_image import build_command, choose_port, find_stop_signal, split_words
 from splitbrain.harness.publishing.records import configuration_of
 from splitbrain.harness.testing.plans import resolve
 from splitbrain.interfaces.product_protocol import Image, members_at
@@ -48,6 +49,8 @@ def test_an_image_implies_docker_and_runs_the_built_in_store_only_if_that_is_nam
         ("--server-env 'PEERS={each}'", "NAME=VALUE"),
         ("--server-env 'A=$UNSET'", "UNSET is not set"),
         ("--server-env 'PASSWORD=${A:-b}'", "cannot have a default"),
+        ("--server-files /", "root directory"),
+        pytest.param("--server " + "{if-first:" * 2000 + "}" * 2000, "nested too deeply", id="nested"),
         ("db/Dockerfile", "docker build -t my-server db"),
     ],
 )
@@ -150,3 +153,14 @@ def test_a_plan_error_that_only_the_image_reveals_exits_with_254(command, tmp_pa
     execute_runs_here(monkeypatch)
     assert cli.main([*command.split(), "--store", str(tmp_path)]) == 254
     assert "--server-port" in capsys.readouterr().err
+
+
+def test_a_variable_in_single_quotes_or_after_a_backslash_is_literal(monkeypatch):
+    monkeypatch.setenv("X", "x")
+    words = split_words("--server-env", r"""A='$X' B=\$X C="$X" D="it's" E=$X F='${X:-y}' """)
+    assert words == ["A=$X", "B=$X", "C=x", "D=it's", "E=x", "F=${X:-y}"]
+
+
+@pytest.mark.parametrize(("written", "number"), [("SIGRTMIN+3", 37), ("37", 37), ("RTMAX-1", 63), ("int", 2), ("", 15)])
+def test_the_stop_signal_may_be_a_real_time_signal(written, number):
+    assert server.parse_signal(find_stop_signal(Image("mine", "", stop_signal=written))) == number
