@@ -24,6 +24,7 @@ from splitbrain.harness.environments.supervised import Action, Files, ProgramExi
 from splitbrain.interfaces.product_protocol import Start
 from splitbrain.interfaces.protocols import ProcessState
 from splitbrain.interfaces.system import Deployment
+from splitbrain.observations.log_notes import DROPPED
 
 SERVER: Final = (*PYTHON, "/opt/splitbrain/node/server.py")
 FILES: Final = "/opt/splitbrain/files"
@@ -64,9 +65,10 @@ class SshNode(SupervisedNode):
         self._installed.update(executables)
 
     async def read_log(self, program: str) -> str:
-        """The last LOG_BYTES_MAX of a program's log."""
+        """Return the last LOG_BYTES_MAX of a program's log, starting with a notice if it reaches that size."""
         command = ["tail", "-c", str(LOG_BYTES_MAX), f"{LOG_DIRECTORY}/{program}.log"]
-        return await self._remote.check(command, timeout_s=COPY_S)
+        log = await self._remote.check(command, timeout_s=COPY_S)
+        return log if len(log.encode()) < LOG_BYTES_MAX else DROPPED.decode() + log
 
     async def _find_data(self) -> bool:
         return bool(await self._control.check(self.name, ["ls", "-A", self.data], repeatable=True))

@@ -1,12 +1,16 @@
 """Parsing machines from the command line and from a file."""
 
+import asyncio
 from pathlib import Path
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from splitbrain.base.errors import UsageError
+from splitbrain.harness.environments.ssh import node
 from splitbrain.harness.environments.ssh.environment import SshEnvironment, build_ssh_settings, list_machines
 from splitbrain.harness.environments.ssh.machines import SshMachine, key_by_name, parse_machine, read_machines
+from splitbrain.observations.log_notes import DROPPED
 
 
 @pytest.mark.parametrize(
@@ -79,3 +83,10 @@ def test_an_environment_without_machines_or_with_unreadable_files_is_rejected_be
 def test_two_machines_at_one_address_are_distinguished_by_their_ports() -> None:
     machines = [parse_machine("root@gate:2201"), parse_machine("root@gate:2202"), parse_machine("gate")]
     assert list(key_by_name(machines)) == ["gate:2201", "gate:2202", "gate"]
+
+
+@pytest.mark.parametrize("size", [10, node.LOG_BYTES_MAX])
+def test_a_truncated_log_begins_with_a_notice(size):
+    machine = Mock(_remote=Mock(check=AsyncMock(return_value="x" * size)))
+    log = asyncio.run(node.SshNode.read_log(machine, "server"))
+    assert log.encode().startswith(DROPPED) == (size == node.LOG_BYTES_MAX)
