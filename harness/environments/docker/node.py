@@ -481,6 +481,10 @@ class DockerNode(SupervisedNode):
         except ENGINE_ERRORS as error:
             if container != self.containers[program].id:  # a restart has just replaced it
                 return await self._inspect(program)
+            if isinstance(error, docker.errors.NotFound):
+                for server_exit in self.exits:
+                    if server_exit.program == program and server_exit.back_s is None:
+                        server_exit.code = None  # not a crash: someone has removed the container
             raise InfrastructureError(
                 f"{self.name}: the engine could not inspect it: {format_error(error)}."
             ) from error

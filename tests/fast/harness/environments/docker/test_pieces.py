@@ -10,9 +10,11 @@ from collections.abc import Iterator
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock, Mock
 
 import docker.errors
 import pytest
+from docker.errors import NotFound
 
 from splitbrain.base import registry
 from splitbrain.base.errors import InfrastructureError, PlanError
@@ -20,10 +22,12 @@ from splitbrain.harness.environments.docker import images, leftovers, owner
 from splitbrain.harness.environments.docker.cluster import LOG_BYTES_MAX, DockerCluster, unpack_logs
 from splitbrain.harness.environments.docker.engine import connect, format_error
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
+from splitbrain.harness.environments.docker.node import DockerNode
 from splitbrain.harness.environments.docker.product_images import ProductImages
 from splitbrain.harness.environments.linux import node_image
 from splitbrain.harness.environments.linux.node_image import probe_listener
 from splitbrain.harness.products import Recipe, System
+from splitbrain.observations.servers import ServerExit
 
 # ── images ───────────────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -461,3 +465,14 @@ def test_creating_the_environment_contacts_no_engine(monkeypatch: pytest.MonkeyP
     assert DockerEnvironment("mine:2").base_image == "mine:2"
     monkeypatch.setenv("SPLITBRAIN_BASE_IMAGE", "")
     assert DockerEnvironment(None).base_image is None
+
+
+def test_the_exit_of_a_container_that_someone_removed_is_not_a_crash():
+    context = Mock(product=System(), threads=Mock(run=AsyncMock(side_effect=NotFound("No such container"))))
+    node = DockerNode(context, Mock(node="n1"), None, Mock())
+    node.containers["server"].id = "removed"
+    for back_s in (2, None):
+        node.exits.append(ServerExit(node="n1", code=137, last_lines="", started_s=0, noticed_s=1, back_s=back_s))
+    with pytest.raises(InfrastructureError, match="No such container"):
+        asyncio.run(node.state())
+    assert [each.code for each in node.exits] == [137, None]
