@@ -50,6 +50,10 @@ RUNNING_MODULES: Final = ("splitbrain.harness.testing.seeds", "splitbrain.harnes
 NO_HASH_SEED: Final = f"Set {set_order.VARIABLE}=0, or splitbrain's simulated runs may not be reproducible."
 OUTCOME: Final = "splitbrain_outcome"
 """The attribute of a test's report that has the outcome of its run. Pytest-xdist passes it on."""
+CAVEAT: Final = "splitbrain_caveat"
+"""The user property of a test that passed with a caveat."""
+LEFTOVERS: Final = "splitbrain_leftovers"
+"""The key in the output of a pytest-xdist worker."""
 TERMINAL: Final = pytest.StashKey[int]()
 """A copy of standard error that pytest does not capture."""
 DRIVEN_RUN: Final[pytest.StashKey[DrivenRun]] = pytest.StashKey()
@@ -264,8 +268,25 @@ def cluster(request: pytest.FixtureRequest) -> Iterator[DrivenCluster]:
     pytest.fail(message, pytrace=False)
 
 
+def pytest_sessionfinish(session: pytest.Session) -> None:
+    """In a worker of pytest-xdist, send the leftovers to the controller, which prints the summary."""
+    if hasattr(session.config, "workeroutput"):
+        session.config.workeroutput[LEFTOVERS] = shutdown.describe_leftovers().rstrip()
+
+
+@pytest.hookimpl(optionalhook=True)
+def pytest_testnodedown(node: Any) -> None:
+    """Collect the leftovers of a worker. One that crashed has no output."""
+    if leftovers := getattr(node, "workeroutput", {}).get(LEFTOVERS):
+        shutdown.leftovers[node] = leftovers
+
+
 def pytest_terminal_summary(terminalreporter: Any) -> None:
-    """List what the tests have left on the user's servers."""
+    """List the caveats of the tests that passed, and what the tests have left on the user's servers."""
+    for report in terminalreporter.getreports("passed"):
+        for name, value in report.user_properties:
+            if name == CAVEAT:
+                terminalreporter.line(output.escape_line(f"{report.nodeid} passed, but {value}."))
     terminalreporter.write(output.escape_multiline(shutdown.describe_leftovers()))
 
 
@@ -303,6 +324,7 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
     if rejection:
         pytest.fail(f"{output.escape_multiline(rejection)}\n{finished.describe()}", pytrace=False)
     if finished.result.outcome == "valid":
+        item.user_properties += [(CAVEAT, caveat) for caveat in finished.result.caveats]
         return
     lines = [finished.describe()]
     if not finished.result.counts.operations:

@@ -291,3 +291,27 @@ def test_it():
 def test_after_the_restart_a_test_runs_once_and_can_be_interrupted(tmp_path, no_hash_seed, options):
     (tmp_path / "test_it.py").write_text(RESTARTED)
     assert "\n1 passed in" in run_pytest(tmp_path, *options)
+
+
+PASSES_WITH_REMARKS = """
+from unittest.mock import Mock
+from splitbrain.base import shutdown
+from splitbrain.harness.testing.pytest_plugin import DRIVEN_RUN
+import pytest
+
+@pytest.fixture(autouse=True)
+def valid_run(request):
+    finished = Mock(result=Mock(outcome="valid", caveats=["no failover was tested"]))
+    request.node.stash[DRIVEN_RUN] = Mock(rejection="", finish=lambda: finished)
+
+def test_it():
+    shutdown.manual_undos["some keys"] = "delete them"
+"""
+
+
+@pytest.mark.parametrize("workers", ["0", "1"])
+def test_the_summary_lists_caveats_and_leftovers(workers, tmp_path):
+    (tmp_path / "test_mine.py").write_text(PASSES_WITH_REMARKS)
+    output = run_pytest(tmp_path, "-n", workers)
+    assert output.count("Left in place: some keys") == 1
+    assert "test_mine.py::test_it passed, but no failover was tested." in output
