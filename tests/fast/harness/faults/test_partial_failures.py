@@ -7,6 +7,8 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from splitbrain.base import registry
+from splitbrain.harness.faults.fault import Evidence, FaultKind
 from splitbrain.observations.faults import fault_windows
 from splitbrain.plan import Plan
 from tests.support.fake_machines import FakeMachines, run_virtual
@@ -99,3 +101,17 @@ def test_one_link_is_missed(kind, method, step, missed, make_machines):
         await working(set(links) ^ {missed}, *arguments, **options)
 
     assert_only_this_step_is_unverified(machines, kind, step, {method: miss_one, "heal": miss_one})
+
+
+def test_the_unverified_heal_of_a_plugin_is_recorded(monkeypatch):
+    class Stuck:
+        async def inject(self, nodes):
+            return Evidence("broken", proven=True)
+
+        async def heal(self, nodes):
+            return Evidence("still broken", proven=False)
+
+    kind = FaultKind("break something", needs={"processes"}, make=lambda context: Stuck())
+    load = registry.load
+    monkeypatch.setattr(registry, "load", lambda group, name: kind if name == "stuck" else load(group, name))
+    assert_only_this_step_is_unverified(FakeMachines(), "stuck", "stop", {})

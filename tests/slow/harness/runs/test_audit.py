@@ -398,3 +398,9 @@ def test_a_write_is_not_called_lost_because_one_replica_serves_all_final_reads(f
     monkeypatch.setattr(LeaderFollower, "client", create_client_of_n2)
     result = execute(prepare_test({**PLAN, "options": {"read": "follower"}}), tmp_path).result
     assert [finding.kind.name for finding in result.findings if finding.guaranteed] == ["replicas-differ"]
+
+
+def test_a_run_with_one_client_audits_every_replica(forgetful_n2, tmp_path):
+    forgetful_n2.append("w4")
+    result = execute(prepare_test({**PLAN, "concurrency": 1}), tmp_path).result
+    assert "replicas-differ" in [finding.kind.name for finding in result.findings]
