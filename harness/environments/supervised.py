@@ -561,7 +561,7 @@ async def start_nodes(
 
 
 async def _wait_until_started(starting: Mapping[SupervisedNode, asyncio.Task[None]]) -> None:
-    """A node's `start` may wait for another node forever, so the first failure ends the wait."""
+    """Wait until all nodes have started, or one has failed. The others might wait for that one forever."""
     while True:
         done, pending = await asyncio.wait(
             starting.values(), timeout=STARTING_POLL_S, return_when=asyncio.FIRST_EXCEPTION

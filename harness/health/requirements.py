@@ -119,7 +119,7 @@ def _need_enough_successes(run: RecordedRun) -> Iterator[CoverageGap]:
 
 
 def _find_rare_successes(run: RecordedRun) -> Iterator[CoverageGap]:
-    """Many good reads do not make up for writes that nearly all went wrong, nor the other way round."""
+    """Report each operation type that nearly always failed. Successful reads do not make up for failed writes."""
     operations = run.operations
     undisturbed = np.ones(len(operations), dtype=bool)
     for fault in run.faults:
@@ -134,7 +134,7 @@ def _find_rare_successes(run: RecordedRun) -> Iterator[CoverageGap]:
 
 
 def _need_fitting_responses(run: RecordedRun) -> Iterator[CoverageGap]:
-    """A client that garbles responses may hide any anomaly."""
+    """Report malformed responses, which may hide any anomaly."""
     malformed = run.malformed_responses
     count = len(malformed)
     if not count:
@@ -151,7 +151,7 @@ def _need_fitting_responses(run: RecordedRun) -> Iterator[CoverageGap]:
 
 
 def _need_fitting_conditions(run: RecordedRun) -> Iterator[CoverageGap]:
-    """A derived success condition is a guess. What it rejects may be an acknowledgement, a stale read or a loss."""
+    """Report the responses that a derived success condition rejected. It is a guess, so they may hide an anomaly."""
     marker = run.find_marker(DERIVED_CONDITIONS)
     if marker is None:
         return
@@ -191,7 +191,7 @@ def _note_overload(run: RecordedRun) -> Iterator[CoverageGap]:
 
 
 def _need_service(run: RecordedRun) -> Iterator[CoverageGap]:
-    """A cluster that was down for most of the main phase had no chance to violate a guarantee."""
+    """Report a cluster that was down for most of the main phase. It had no chance to violate a guarantee."""
     operations = run.operations
     main = (operations.invoke_ns >= 0) & ~run.final
     if not np.any(main) or not np.any(run.served):
@@ -307,7 +307,7 @@ def _measure_idle_s(
 
 
 def _find_outage_of_a_majority(run: RecordedRun, end_ns: int) -> Iterator[CoverageGap]:
-    """A replicated system should serve during at least one of the faults that spare a majority."""
+    """Report a cluster that served during none of the faults that spared a majority."""
     if run.plan.is_application:
         return
     mild_faults = [fault for fault in run.faults if _spares_a_majority(fault, run)]
@@ -378,7 +378,7 @@ def _find_ineffective_kinds(run: RecordedRun, kinds: Sequence[str]) -> Iterator[
 
 
 def _may_leave_out_kinds(run: RecordedRun) -> bool:
-    """Scenarios are sampled, and a crash point may never be reached. One fault that took effect is enough."""
+    """Whether the run may miss some fault types. Scenarios are sampled, and a crash point may never be reached."""
     plan = run.plan
     faults = plan.faults or ()
     has_scenarios = bool(plan.scenarios) or any(fault.scenario for fault in faults)
@@ -408,7 +408,7 @@ def _need_faults_until_the_end(run: RecordedRun) -> Iterator[CoverageGap]:
 
 
 def _need_proven_faults(run: RecordedRun) -> Iterator[CoverageGap]:
-    """A few faults may lack evidence, if they were healed and another fault of their type has evidence."""
+    """Report faults without evidence. A few are tolerated if they were healed, and another of their type has some."""
     faults = [fault for fault in run.faults if not fault.had_no_live_target]
     proven_kinds = {fault.kind for fault in faults if fault.injected_proven}
     # A kill is healed by starting the server, and a damaged server is right to reject that.
@@ -470,7 +470,7 @@ def _need_unrefuted_faults(run: RecordedRun) -> Iterator[CoverageGap]:
 
 
 def _need_affected_traffic(run: RecordedRun) -> Iterator[CoverageGap]:
-    """A short fault may drop no packet. If none of the faults dropped one, the run tested nothing."""
+    """Report a run that had only network faults, none of which affected a packet."""
     faults = run.faults
     if any(not fault.facts.hits_network or fault.reached for fault in faults):
         return
@@ -482,7 +482,7 @@ def _need_affected_traffic(run: RecordedRun) -> Iterator[CoverageGap]:
 
 
 def _need_operations_during_faults(run: RecordedRun) -> Iterator[CoverageGap]:
-    """Operations during one fault type say nothing about another."""
+    """Report each fault type during which no operation ran or succeeded."""
     is_listed = run.plan.operations is not None
     advice = "List an operation whose at_s lies within a fault." if is_listed else "Raise --rate or --fault-duration."
     if run.faults and not run.during_faults:
@@ -583,7 +583,7 @@ def _find_planned_faults_not_run(run: RecordedRun) -> Iterator[CoverageGap]:
 
 
 def _need_several_nodes(run: RecordedRun) -> Iterator[CoverageGap]:
-    """Nodes that replicate nothing would pass, if the clients heard from only one of them."""
+    """Report a run in which only one node responded. Nodes that replicate nothing would pass it."""
     plan = run.plan
     nodes = len(plan.client_facing_nodes())
     if nodes == 1 or len(run.answering) > 1 or not np.any(run.served):
@@ -625,7 +625,7 @@ def _count_inferred_changes(run: RecordedRun) -> int:
 
 
 def _need_a_fault_on_the_leader(run: RecordedRun) -> Iterator[CoverageGap]:
-    """If the plan targets the leader, one fault must have reached it; if it is unknown, every node that it could be."""
+    """Report a run that targeted the leader and missed it. If the leader is unknown, faults must reach every node."""
     plan = run.plan
     targets = [plan.target] if plan.faults is None else [fault.target for fault in plan.faults if fault.is_timed]
     faults = [fault for fault in run.faults if fault.had_effect]

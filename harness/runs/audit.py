@@ -416,7 +416,7 @@ class Auditor:
         progress.comparison = comparison
 
     def _may_release(self, progress: _Progress) -> bool:
-        """A replica that has diverged holds the next scenario if that can soon be confirmed."""
+        """Whether the next scenario may begin. It waits longer if a divergence can soon be confirmed."""
         is_confirming = bool(self._diverged) and self._system.applies_in_order
         hold_s = HOLD_S + 2 * CONFIRM_S if is_confirming else HOLD_S
         return self._now_s() >= progress.began_s + hold_s

@@ -212,7 +212,7 @@ class Recovery:
         return node in servers.dead or servers.lacks_majority or has_crashed
 
     def _is_exempt(self, probe: Probe, node: str) -> bool:
-        """An unclear failure makes the run untested, so the probe first gets the time for an ordinary recovery."""
+        """Whether an exemption ends the wait. An unclear one does so only after the usual recovery time."""
         run = self._run
         exits = run.servers.list_exits() or ()
         exemption = find_probe_exemption(probe.name, node, run.test.plan, self._faults, exits)

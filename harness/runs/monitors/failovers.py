@@ -21,7 +21,7 @@ ADVICE_ELECTS: Final = "If the system has no automatic failover, set elects = fa
 
 
 def _need_a_failover(run: RecordedRun) -> Iterator[CoverageGap]:
-    """The shards of a cluster may be too small to elect, so this applies only if there is one leader."""
+    """Report an isolated leader that got no successor. Shards are skipped, since they may be too small to elect."""
     if run.changes_of_leader != 0 or run.shard_count:
         return
     heals = [op for op in run.history.fault_events if op.stops and isinstance(op.value, dict)]
