@@ -7,6 +7,7 @@ import io
 import os
 import tarfile
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -473,6 +474,6 @@ def test_the_exit_of_a_container_that_someone_removed_is_not_a_crash():
     node.containers["server"].id = "removed"
     for back_s in (2, None):
         node.exits.append(ServerExit(node="n1", code=137, last_lines="", started_s=0, noticed_s=1, back_s=back_s))
-    with pytest.raises(InfrastructureError, match="No such container"):
+    with closing(node), pytest.raises(InfrastructureError, match="No such container"):
         asyncio.run(node.state())
     assert [each.code for each in node.exits] == [137, None]
