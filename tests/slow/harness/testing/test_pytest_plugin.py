@@ -215,7 +215,8 @@ async def spin(client, op):
         pass
 
 StoreClient.invoke = spin
-cpu_limit.GRACE_S = cpu_limit.SAFETY_FACTOR = 0.2
+cpu_limit.GRACE_S = 0.2
+cpu_limit.SAFETY_FACTOR = 10
 
 @simulate(nodes=3, time_limit_s=0.5, quiet_s=0.1, seeds=1)
 def test_it(checked):
