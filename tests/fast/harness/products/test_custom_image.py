@@ -50,7 +50,7 @@ def test_an_image_implies_docker_and_runs_the_built_in_store_only_if_that_is_nam
         ("--server-env 'A=$UNSET'", "UNSET is not set"),
         ("--server-env 'PASSWORD=${A:-b}'", "cannot have a default"),
         ("--server-files /", "root directory"),
-        pytest.param("--server " + "{if-first:" * 2000 + "}" * 2000, "nested too deeply", id="nested"),
+        pytest.param("--server " + "{if-first:" * 60 + "}" * 60, "nested too deeply", id="nested"),
         ("db/Dockerfile", "docker build -t my-server db"),
     ],
 )

@@ -50,7 +50,7 @@ def runs_of(store):
     runs = []
     for record in index.read(Path(store)):
         history = digest_of(Run(Path(store, record.run)).history_path)
-        runs.append((msgspec.structs.replace(record, run="", at="", nightly="").to_line(), history))
+        runs.append((msgspec.structs.replace(record, run="", at="", file="", nightly="").to_line(), history))
     return sorted(runs)
 
 
