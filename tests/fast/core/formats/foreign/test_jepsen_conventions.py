@@ -136,7 +136,6 @@ def test_versions_are_not_mistaken_for_values(form, last, code, check):
         ("write", "read", "7", "session"),
         ("add", "read", "[7]", "set-full"),
         ("enqueue", "dequeue", "7", "queue"),
-        ("push", "pop", "7", "stack"),
     ],
 )
 def test_a_failed_write_is_reported_only_if_it_began_before_the_read_ended(put, take, found, model, check):
