@@ -663,7 +663,8 @@ def _note_an_unchanged_leader(run: RecordedRun) -> Iterator[CoverageGap]:
             _describe_leaders(run), is_tolerated=True, caveat="no failover was confirmed", rule=UNCHANGED_LEADER
         )
     elif run.changes_of_leader is None and run.faults and "leader_command" in run.plan.options:
-        yield CoverageGap("No leader change was observed: the leader is unknown (--leader-command).", is_tolerated=True)
+        detail = "No leader change was observed: the leader is unknown (--leader-command)."
+        yield CoverageGap(detail, is_tolerated=True, caveat="no failover was confirmed" if run.plan.failovers else "")
     else:
         could_failover = any(fault.facts.effect == "partitions" or fault.facts.interrupts for fault in run.faults)
         caveat = NO_FAILOVER if could_failover and run.changes_of_leader == 0 else ""

@@ -9,9 +9,9 @@ from __future__ import annotations
 
 import math
 import statistics
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from itertools import zip_longest
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 
@@ -32,6 +32,11 @@ KNOWN_BY: Final = {
 }
 INFERRED: Final = ("traffic", "answers")
 """The keys of `KNOWN_BY` that are guesses."""
+
+
+def is_guess(sighting: Mapping[str, Any]) -> bool:
+    """Whether the value of a `LEADER_SEEN` event rests on anything but the system's own reports."""
+    return sighting.get("known_by") in (*INFERRED, "turns") and not sighting.get("all_lead")
 
 
 class Profile(msgspec.Struct, frozen=True, kw_only=True):

@@ -189,7 +189,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
             types. They replace the five fields above. A plan that specifies no faults gets the default scenarios.
         failovers: Whether the faults follow the failover schedule (`faults/schedule/failovers.py`). `resolve` sets it
             for a system that elects, unless the user sets one of the six fields above.
-        failover_wait_s: How long each of two attempts at the first failover may take, even beyond the time limit.
+        failover_wait_s: How long each attempt at the first failover may take, even beyond the time limit.
             `resolve` sets it with `failovers`, unless the user sets the time limit.
         quiet_s: The pause between the final heal and the final reads. `runs/probes.py` adapts it to the cluster.
         options: The options of the system, the workload and the environment, by name.
@@ -262,7 +262,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
         """An upper bound of the time limit, once a slow first failover has extended it."""
         if not self.failover_wait_s:
             return self.time_limit_s
-        return 2 * (self.failover_wait_s + self.time_limit_s)
+        return (self.nodes + 1) * self.failover_wait_s + 2 * self.time_limit_s
 
     @property
     def default_check_timeout_s(self) -> float:

@@ -16,7 +16,7 @@ come in the scenarios of `scenarios.py`.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from itertools import chain
+from itertools import chain, groupby
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace
@@ -119,7 +119,20 @@ def sample_failovers(plan: Plan, lifecycle: Lifecycle, random: Random, *, keeps_
     sampler = _Sampler(plan, lifecycle, random)
     scenarios = chain(sampler.sample_first(), sampler.sample_rest(keeps_data=keeps_data))
     count_min = 2 + len(plan.nemesis)  # both attempts at the first failover, and a scenario for each type
-    return join_scenarios(scenarios, plan.time_limit_s, random, count_min=count_min)
+    faults = join_scenarios(scenarios, plan.time_limit_s, random, count_min=count_min)
+    return _add_turns(faults, plan.nodes) if plan.failover_wait_s and plan.can_elect else faults
+
+
+def _add_turns(faults: tuple[PlannedFault, ...], node_count: int) -> tuple[PlannedFault, ...]:
+    """Add further attempts at the first failover, which the script skips unless the leader is unknown.
+
+    With them, every node is isolated once after the first attempt, which may have come too early for the cluster.
+    """
+    first, retry, *rest = (list(group) for _, group in groupby(faults, key=lambda fault: fault.scenario))
+    turns = []
+    for turn in range(1, node_count):
+        turns += [replace(fault, scenario=f"{fault.scenario}.{turn}") for fault in first]
+    return tuple(chain(first, retry, turns, *rest))
 
 
 class _Sampler:

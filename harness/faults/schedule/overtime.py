@@ -111,7 +111,7 @@ class WithOvertime(msgspec.Struct, frozen=True):
         needed_ns = min(AFTER_FAILOVER_NS, limited.length_ns // 2)
         if event.starts:
             needed_ns += self.failover_waits_ns[index]
-        elif NO_SUCCESSOR in event.value and index < max(self.failover_waits_ns):
+        elif NO_SUCCESSOR in event.value and index == min(self.failover_waits_ns):
             needed_ns = limited.length_ns  # enough for the pause before the next attempt
         return msgspec.structs.replace(limited, end_ns=max(limited.length_ns, (event.time or 0) + needed_ns))
 

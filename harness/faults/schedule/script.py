@@ -40,6 +40,7 @@ from splitbrain.history.functions import may_write
 from splitbrain.history.op import AUDITING, LEADER_SEEN, NEMESIS, Op, build_fault_op
 from splitbrain.interfaces.lifecycle import Lifecycle
 from splitbrain.observations.faults import NOTHING_TO_HEAL
+from splitbrain.observations.profile import is_guess
 from splitbrain.plan.script import PlannedFault
 
 AWAITING_EVENT: Final = Pending(2**62)
@@ -78,6 +79,7 @@ class FaultState(msgspec.Struct, frozen=True, kw_only=True):
         leader: The leader when it took effect. Of several leaders, the one that it affected; None unless it affected
             exactly one.
         elected_ns, served_ns: When another leader was seen, and when another node acknowledged a write after that.
+        serves_alone: Whether `node` has acknowledged a write although this fault partitions it.
         missed_writes, missed_ns: How many writes other nodes have acknowledged since it took effect, up to the fault's
             `writes`, and when the last of these was.
         lagged_ns: When it had missed all of them.
@@ -98,6 +100,7 @@ class FaultState(msgspec.Struct, frozen=True, kw_only=True):
     leader: str | None = None
     elected_ns: int | None = None
     served_ns: int | None = None
+    serves_alone: bool = False
     missed_writes: int = 0
     missed_ns: int = 0
     lagged_ns: int | None = None
@@ -132,6 +135,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         waits_for_audit: Whether an audit of the replicas holds up the next scenario.
         leaders: The leader that was seen last, or that of each shard.
         is_leader_hidden: Whether no leader can be seen in this system.
+        is_leader_guessed: Whether the system does not report its leaders, so that a successor is only a guess.
         writers: The processes whose write began after a scenario's last start or stop. Only their success shows that
             the system serves now.
     """
@@ -157,6 +161,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
     waits_for_audit: bool = False
     leaders: frozenset[str] = frozenset()
     is_leader_hidden: bool = False
+    is_leader_guessed: bool = False
     writers: frozenset[int | str] = frozenset()
 
     @classmethod
@@ -417,9 +422,10 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         # If no leader can be seen, an acknowledged write is the only sign of an election.
         waits_for_election = fault.until == "elected" and not self.is_leader_hidden
         event_ns = state.elected_ns if waits_for_election else state.served_ns
-        if event_ns is None:
+        if event_ns is None or self._may_hide_split_brain(index):
             limit_ns = state.began_ns + self.pace.limit_wait_ns(fault)
-            if fault.wait_s and state.elected_ns is not None:  # clients may be unable to reach the successor
+            if fault.wait_s and state.elected_ns is not None and not self.is_leader_guessed:
+                # Clients may be unable to reach the successor.
                 return min(limit_ns, state.elected_ns + self.pace.wait_max_ns)
             return limit_ns
         if fault.wait_s:
@@ -428,6 +434,14 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         if self.is_leader_hidden:
             return max(event_ns, state.began_ns + round(self.pace.elect_ns * HIDDEN_ELECTION_SHARE))
         return event_ns
+
+    def _may_hide_split_brain(self, index: int) -> bool:
+        """Whether an attempt at the first failover must last its whole wait.
+
+        If the isolated node still acknowledges writes, an election would cause a split brain. Only the system itself
+        can confirm that election: the traffic among the other nodes may look like one much earlier.
+        """
+        return bool(self.faults[index].wait_s) and self.is_leader_guessed and self.states[index].serves_alone
 
     def _build_start_value(self, index: int) -> dict[str, Any]:
         """Return the value of the operation that starts a fault. `FaultNemesis` explains its fields."""
@@ -564,8 +578,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
     def _begin_next_scenario(self, now_ns: int) -> FaultScript:
         states = {index: state for index, state in self.states.items() if index not in self.scenario}
         later = self.later_scenarios
-        has_failed_over = any(self.states[index].elected_ns is not None for index in self.scenario)
-        if later and self._is_first_failover(later[0]) and (has_failed_over or self.is_leader_hidden):
+        while later and self._is_first_failover(later[0]) and not self._needs_another_attempt():
             later = later[1:]
         scenario = later[0] if later else ()
         previous = None
@@ -580,6 +593,17 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
             healed_ns=now_ns,
             recovered_ns=None,
         )
+
+    def _needs_another_attempt(self) -> bool:
+        """Whether to try the first failover again after the current scenario: once more, or on each node in turn."""
+        attempts = [index for index, fault in enumerate(self.faults) if fault.wait_s]
+        if self.is_leader_hidden:
+            has_turns = len(attempts) > 2  # only a run without a fixed time limit has them
+            return self.is_leader_guessed and has_turns
+        if not set(attempts[1:]).isdisjoint(self.scenario):
+            return False
+        has_failed_over = any(self.states[index].elected_ns is not None for index in self.scenario)
+        return not has_failed_over or any(map(self._may_hide_split_brain, self.scenario))
 
     def _keep_pause(self, healed_index: int, healed_ns: int) -> FaultScript:
         """Delay the fault that follows the one just healed, so that it gets its planned pause."""
@@ -640,6 +664,8 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
             has_successor = (state.elected_ns is not None and not is_from_old_leader) or self.is_leader_hidden
             if state.stage == "in force" and has_successor and state.served_ns is None:
                 state = replace(state, served_ns=now_ns)
+            if state.stage == "in force" and event.node == state.node:
+                state = replace(state, serves_alone=find_fault(self.faults[index].kind).effect == "partitions")
             writes = self.faults[index].writes
             if state.stage == "in force" and state.missed_writes < writes and event.node != state.node:
                 missed_writes = state.missed_writes + 1
@@ -662,4 +688,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
                 states[index] = replace(state, elected_ns=now_ns)
                 if state.began_ns is not None and self.faults[index].until in ("elected", "served"):
                     pace = pace.with_election(now_ns - state.began_ns)
-        return replace(self, leaders=leaders, is_leader_hidden=not leaders, pace=pace, states=states)
+        is_guessed = is_guess(leader_event)
+        return replace(
+            self, leaders=leaders, is_leader_hidden=not leaders, is_leader_guessed=is_guessed, pace=pace, states=states
+        )

@@ -14,6 +14,7 @@ from splitbrain.harness.runs.monitors.monitor import Monitor
 from splitbrain.harness.runs.probe_loop import SILENT_S
 from splitbrain.history.op import LEADER_SEEN, Op
 from splitbrain.observations.circumstances import LEADER
+from splitbrain.observations.profile import is_guess
 from splitbrain.plan import Plan
 from splitbrain.verdicts.result import CoverageGap
 
@@ -61,7 +62,7 @@ class FailoverMonitor(Monitor):
             self._cancel_notice()
 
     def _on_event(self, event: Op) -> None:
-        if event.stops or event.f == LEADER_SEEN:
+        if event.stops or (event.f == LEADER_SEEN and not is_guess(event.value)):
             self._cancel_notice()
         elif event.starts and event.type == "ok" and (wait_s := self.run.script.faults[event.value["planned"]].wait_s):
             text = f"Waiting up to {wait_s:.0f} s for a successor of {event.value['nodes'][0]}. {ADVICE_ELECTS}"

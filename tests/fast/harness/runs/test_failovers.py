@@ -2,11 +2,14 @@
 
 import math
 from datetime import UTC, datetime
+from unittest.mock import AsyncMock
 
 import pytest
 
 from splitbrain.archive.store import Run
+from splitbrain.harness.faults.leaders import Leaders
 from splitbrain.history.op import FINAL_READS, LEADER_SEEN
+from splitbrain.observations.circumstances import ClusterStatus
 from splitbrain.reports.counterexample import build_counterexample
 from splitbrain.reports.counterexample.logs import find_seen_leaders
 from splitbrain.reports.counterexample.sources import CounterexampleSources
@@ -120,3 +123,21 @@ def test_a_log_that_shows_elections_but_no_demotion_does_not_decide_the_roles(tm
 
     assert list_logged("stepping down") == ["deposed", "elected"]
     assert list_logged("demoted self") == []
+
+
+@pytest.mark.parametrize("is_inferred", [False, True])
+@pytest.mark.parametrize(("serves_alone_s", "outcome"), [(math.inf, "violation"), (0, "valid")])
+def test_a_slow_failover_happens_although_the_system_reports_no_leader(
+    is_inferred, serves_alone_s, outcome, tmp_path, monkeypatch
+):
+    servers = Servers(election_s=20, serves_alone_s=serves_alone_s)
+
+    async def infer(leaders, may_use_responses):
+        if is_inferred:  # as soon as n3 is isolated, the gossip of the others suggests a successor
+            leaders._note("n2" if servers.links or servers.has_successor else "n3", "traffic")
+
+    unknown = AsyncMock(return_value=ClusterStatus(None, is_known=False))
+    monkeypatch.setattr("tests.support.primary_backup._System.cluster_status", unknown)
+    monkeypatch.setattr(Leaders, "_infer", infer)
+    result = run_servers(servers, tmp_path, {"election_time": 6}).result
+    assert (result.outcome, servers.was_replaced) == (outcome, True)
