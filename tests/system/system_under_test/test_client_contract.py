@@ -16,11 +16,13 @@ import pytest
 from confluent_kafka import Producer
 
 from splitbrain.base.blocking_calls import call
+from splitbrain.harness.runs.leftover_data import remove_test_data
 from splitbrain.history.op import Op
 from splitbrain.history.reasons import DAMAGED, Reason
 from splitbrain.system_under_test.by_url.kafka import KafkaByUrl
 from splitbrain.system_under_test.by_url.nats import NatsByUrl
 from splitbrain.system_under_test.kafka_client import connection_settings
+from splitbrain.system_under_test.nats import dial
 from tests.support.client_contract import Subject, connect_by_url, make_key, repeat_until, start_cluster, succeed
 
 # A driver may leave the socket of a connection that was reset to the garbage collector.
@@ -34,6 +36,22 @@ def drop_table(subject: Subject) -> None:
 
 async def drop_bucket(subject: Subject) -> None:
     await NatsByUrl.remove(subject.clients, subject.node.members)
+
+
+async def clean_up(subject: Subject) -> None:
+    """Remove the data of a URL's clients as `splitbrain cleanup` does: with only their entry of the undo log."""
+    assert await asyncio.to_thread(remove_test_data, subject.clients._build_entry(subject.cluster))
+
+
+async def find_cluster_leader(subject: Subject) -> str:
+    return (await subject.system.cluster_status(subject.cluster)).leader or "n1"
+
+
+async def find_bucket_leader(subject: Subject) -> str:
+    """Each subject has its own bucket, and NATS elects a leader for each."""
+    async with await dial(subject.node) as connection:
+        stream = await connection.jetstream(timeout=60).stream_info(f"KV_{subject.node.members.name}")
+    return stream.cluster.leader
 
 
 @dataclass(frozen=True)
@@ -57,6 +75,7 @@ class Server:
     drop: Callable[[Subject], Any] | None = None
     has_table: bool = True
     audits_isolated: bool = True
+    find_leader: Callable[[Subject], Any] = find_cluster_leader
 
 
 QUICK = [
@@ -76,6 +95,7 @@ SLOW = [
         options={"read": "leader"},
         local_reads=("direct",),
         drop=drop_bucket,
+        find_leader=find_bucket_leader,
         audits_isolated=False,
     ),
     Server(
@@ -256,34 +276,13 @@ def list_read_modes(subject: Subject) -> list[str]:
     return [mode for option in subject.clients.options if option.name == "read" for mode in option.choices]
 
 
-def test_a_missing_table_is_no_data_or_a_lost_write(server: Server, subjects: list[Subject]) -> None:
-    async def check(subject: Subject) -> None:
-        key = make_key()
-        async with subject.open() as client:
-            await succeed(client, Op(f="write", key=key, value=1))
-            if subject.clients is subject.system:
-                await call(server.drop, subject)
-            else:
-                await call(subject.clients.remove, subject.node.members)
-            if server.has_table:
-                for op in [Op(f="read", key=key), Op(f="txn", value=[["r", key, None]])] * 2:  # also after reconnecting
-                    if op.f in subject.clients.operations:
-                        await repeat_until(client, op, lambda read: read.reason is Reason.NO_DATA)
-            else:
-                assert await succeed(client, Op(f="read", key=key)) is None
-        await call(subject.clients.prepare, subject.node.members, subject.options)
-
-    for subject in subjects if server.drop else subjects[1:]:
-        subject.run(check(subject))
-
-
 def test_only_local_reads_are_stale_on_an_isolated_follower(server: Server, subjects: list[Subject]) -> None:
     """With one node, this shows only that every mode reads the newest value eventually."""
 
     async def check(subject: Subject) -> None:
         cluster = subject.cluster
         await subject.system.wait_ready(cluster, subjects[0].options, 120)
-        leader = (await subject.system.cluster_status(cluster)).leader or "n1"
+        leader = await server.find_leader(subject)
         follower = max(cluster.nodes, key=lambda node: node != leader)
         if subject.clients.queries_roles and subject.clients is not subject.system:
             assert (await subject.clients.query_leaders(cluster)).claims == {leader}
@@ -315,6 +314,29 @@ def test_only_local_reads_are_stale_on_an_isolated_follower(server: Server, subj
         subject.run(check(subject))
 
 
+def test_a_missing_table_is_no_data_or_a_lost_write(server: Server, subjects: list[Subject]) -> None:
+    """This test comes last: after a bucket was deleted and recreated, NATS 2.10 sometimes served stale reads."""
+
+    async def check(subject: Subject) -> None:
+        key = make_key()
+        async with subject.open() as client:
+            await succeed(client, Op(f="write", key=key, value=1))
+            if subject.clients is subject.system:
+                await call(server.drop, subject)
+            else:
+                await clean_up(subject)
+            if server.has_table:
+                for op in [Op(f="read", key=key), Op(f="txn", value=[["r", key, None]])] * 2:  # also after reconnecting
+                    if op.f in subject.clients.operations:
+                        await repeat_until(client, op, lambda read: read.reason is Reason.NO_DATA)
+            else:
+                assert await succeed(client, Op(f="read", key=key)) is None
+        await call(subject.clients.prepare, subject.node.members, subject.options)
+
+    for subject in subjects if server.drop else subjects[1:]:
+        subject.run(check(subject))
+
+
 @pytest.mark.extended
 def test_kafka() -> None:
     """Its clients bypass a proxy, so the responses are lost by pausing the broker."""
@@ -341,7 +363,10 @@ def test_kafka() -> None:
             assert producer.flush(60) == 0
             assert await succeed(patient, Op(f="drain", value=["k2"])) == {"k2": [[0, "\ufffd"], [1, ""]]}
 
-            await call(KafkaByUrl.remove, subject.clients, members)
+            if subject.clients is subject.system:
+                await call(KafkaByUrl.remove, subject.clients, members)
+            else:
+                await clean_up(subject)
             await repeat_until(client, drain, lambda completion: completion.reason is Reason.NO_DATA)
 
     with start_cluster("kafka", 1, {"min_insync_replicas": 1}) as built_in:

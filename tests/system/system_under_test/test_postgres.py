@@ -21,7 +21,7 @@ def run(directory: Path, capsys: pytest.CaptureFixture[str], *words: str) -> dic
 
 def test_transactions_are_serializable_under_faults(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     # After a restart of the primary, its standbys take up to 5 s to reconnect. Nothing commits until then.
-    faults = ("--nemesis", "partition,kill,pause", "--interval", "3", "--fault-duration", "1.5", "--time-limit", "18")
+    faults = ("--nemesis", "partition,kill,pause", "--interval", "8", "--fault-duration", "1.5", "--time-limit", "45")
     result = run(tmp_path, capsys, "--workload", "txn", "--isolation", "serializable", *faults)
     assert result["outcome"] == "valid", result["reason"]
 
