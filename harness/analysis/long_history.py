@@ -66,7 +66,6 @@ class _Tally(NamedTuple):
 
     Attributes:
         events: The number of the clients' events, by function and type.
-        last_ns: The time of the last event.
         has_corruption: Whether an operation failed on a corrupt value.
     """
 
@@ -88,7 +87,6 @@ def check_long_file(
     Args:
         checkers: Those of a run's plan; by default, those that the options choose.
         is_run: Whether it is one of our runs. That is valid only with evidence from its whole history.
-        failure: How that run failed, if it did.
 
     Returns:
         The operations on the violating keys for the report, or None if there are none; and the result.

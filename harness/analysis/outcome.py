@@ -103,7 +103,6 @@ def decide(
 
     Args:
         findings: Those of the verdicts, with the exemptions applied.
-        failure: How the run itself failed, if it did.
         why_untested: Why a history without coverage requirements is untested, or "".
         scope: What was to be tested; by default, whatever the verdicts are about.
     """

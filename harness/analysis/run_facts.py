@@ -40,7 +40,6 @@ class RunFacts:
         servers: The harness's observations of the servers; None if that is missing.
         log_checkers: The checker of the nodes' logs; empty if no node has logs.
         unread_logs: The nodes whose log could not be read.
-        failure: How the run itself failed, if it did.
         guarantees: Decides which anomalies are bugs; None if the system declares no guarantees.
         compares_by_reading: See `ClientFactory.compares_by_reading`.
         repeat: The command that reproduces the run.

@@ -170,10 +170,6 @@ def is_transactional(model: str) -> bool:
 def suite_of(header: Header, functions: Collection[str] = ()) -> list[Checker]:
     """Create the checkers that the model of a history declares.
 
-    Args:
-        header: Names the model.
-        functions: The functions that occur in the history.
-
     Raises:
         PlanError: There is no such model.
     """

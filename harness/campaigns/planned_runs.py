@@ -149,7 +149,6 @@ class WorkerContext:
                 store may exchange messages forever. It records no messages, which is faster. And on real nodes it
                 ends early at an exit that is a violation.
             service_limit_s, only_for: As for `execute`.
-            monitors: Further monitors.
         """
         if self.interrupted_by:
             return check_crashed_run(test, self.run, Failure("infrastructure", self.interrupted_by), [self.watchdog])

@@ -27,7 +27,6 @@ class RunTally:
     """Counts of runs.
 
     Attributes:
-        outcomes: How many runs had each outcome.
         decided: The runs that reached a verdict. Untested, inconclusive and failed runs did not.
         unexpected: The runs that contradict what was expected of them.
     """

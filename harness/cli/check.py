@@ -284,9 +284,6 @@ def _open_pool(jobs: int | None, address: str | None) -> Iterator[Pool | None]:
 def _check(options: CheckOptions, progress: Progress) -> CheckResult:
     """Check the history file or run directory at `options.path`.
 
-    Args:
-        progress: Called with a description of each step.
-
     Raises:
         UsageError, HistoryError: The options or the history are wrong.
         BudgetError: Time ran out while reading the history.

@@ -28,7 +28,6 @@ class CheckResult:
     """The result of a check.
 
     Attributes:
-        result, counterexample: The verdict, and what happened.
         run: The run directory, if it was checked as a whole.
         history: None if it is not in memory, or is in the run directory.
         warning: A sentence for the user if a stored result is retained, or this check is less conclusive; otherwise "".

@@ -89,7 +89,6 @@ class ClientUrl:
     Attributes:
         hosts: Each host with its port, as typed. They may be placeholders, and the port may be "".
         path: The URL's path, without the leading slash. For most protocols it is the database.
-        parameters: The query parameters.
     """
 
     scheme: str

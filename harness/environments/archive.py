@@ -14,7 +14,6 @@ def pack_files(files: Mapping[str, str | bytes | Path], prefix: str = "") -> byt
 
     Args:
         files: By name, the content or the local path of each file. All are world-readable; programs stay executable.
-        prefix: Prepended to every name.
     """
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w") as tar:

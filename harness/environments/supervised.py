@@ -580,7 +580,6 @@ class NodeProcesses:
     """Implements `Processes`, `StopsProcesses` and `RunsPrograms` of `splitbrain.interfaces.protocols`.
 
     Args:
-        nodes: By name.
         program: The only program to act on; "" for all.
     """
 
@@ -611,11 +610,7 @@ class NodeProcesses:
 
 
 class SupervisedCluster(Cluster, Generic[NodeType]):
-    """The base class for clusters of supervised nodes. A subclass collects the logs.
-
-    Attributes:
-        by_name: The nodes.
-    """
+    """The base class for clusters of supervised nodes. A subclass collects the logs."""
 
     def __init__(self, nodes: Mapping[str, NodeType], members: Members, net: Net | None, faulty_port: int) -> None:
         self.nodes = tuple(nodes)

@@ -48,7 +48,6 @@ class Evidence:
     """The measurements taken after a fault was injected or healed.
 
     Attributes:
-        text: The measurement as text.
         proven: Whether it shows that the fault took effect, or that it is gone.
         detail: What exactly was done, if that was chosen at random.
         figures: More fields for the completion, which programs read. For example, `clocks_ms` has each node's first and
@@ -126,7 +125,6 @@ class FaultContext:
         kind: The name under which the type is registered.
         planned: The fault as listed in the plan, with exact links or offsets.
         target: The target nodes, in the terms of `targets.resolve`.
-        plan, cluster: The run's plan and its running cluster.
         random: A seeded stream. Use it for every random choice, so that the run is reproducible.
         program: The only program of these nodes to target; "" for all.
         probed: The types of partitions that have been verified with real traffic in this run. All faults of a run share
@@ -184,7 +182,6 @@ class FaultKind:
         summary: What it does, in a few words.
         needs: Fault interfaces and their capabilities (`interfaces.protocols.CAPABILITIES`); one of `SYSTEM_NEEDS`;
             "system NAME" if the fault belongs to one system.
-        make: Creates the fault.
         holds: Whether it controls a node's process. A second such fault on the same node could not be verified.
         slot: The setting that it changes: "cut", "shape", "clock", ... Faults with the same slot never target the same
             node, and link faults with the same slot never overlap. "" if the fault conflicts with no other.

@@ -81,7 +81,6 @@ class Leaders:
     """Tracks the leader of one cluster.
 
     Args:
-        query_status: Queries the system for its leader.
         elected: A regular expression for the log line of a new leader; "" to ignore the logs.
 
     Attributes:
@@ -447,7 +446,6 @@ def choose_hub(links: Links, leader: str | None, only_writer: str | None) -> str
 
     Args:
         links: Recent traffic by (source, destination).
-        leader: The leader so far.
         only_writer: The node that has acknowledged all recent writes, if there is one.
     """
     hubs = find_hubs(links)

@@ -62,7 +62,6 @@ class ProbesOrder(Protocol):
         """Send numbered probes, and return the numbers of the responses in the order of their arrival.
 
         Args:
-            source, destination: The ends of the link.
             count: How many probes to send; the first has the number 1.
             over_ms: How long to take for sending them. Replies that arrive long after the last probe may be missed.
         """

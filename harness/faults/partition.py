@@ -46,7 +46,6 @@ class Partition:
         between_servers: Whether probes need a running server at both ends, not just power.
 
     Attributes:
-        nodes: All nodes of the cluster.
         links: The links that it blocks, as (source, destination).
         exact_links: The links in the plan, if it lists them. Either end may be a role, such as "leader".
         probing: Probes the partition in the background, if it is the first of its type.

@@ -35,8 +35,6 @@ class FaultRunner:
     Attributes:
         name: Name of the fault in the history: "partition-3".
         kind: What the fault needs, and with which other faults it collides.
-        context: The arguments from which the fault was created.
-        fault: The object that changes the nodes.
         active: The active fault, as recorded in the history; None if it is not active.
         phases: Notified when the fault makes its nodes start, catch up, or do other work.
         outlasts_crashes: Whether a kill or a power loss may target the nodes that it holds.

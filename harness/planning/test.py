@@ -37,7 +37,6 @@ class Test:
         plan: The plan, with every option filled in.
         system, workload, environment: The objects that the plan names.
         clients: Those of `--client`, or else the system itself.
-        checkers: The checkers that check the history.
         base_image: For docker: the image that node images are built from.
         may_skip_clocks: Whether the clock faults are only defaults. If they would not affect the servers, the run then
             leaves them out instead of failing.

@@ -142,7 +142,6 @@ class CustomServer(System):
     """A system that shell commands describe.
 
     Attributes:
-        settings: The options of the plan.
         groups: The system that starts each group of the plan; empty if the servers are already running.
     """
 

@@ -45,7 +45,6 @@ class FaultCommand:
         node: The Docker node in which it runs.
         container: The id of the user's container in which it runs.
         directory: The working directory on this machine; None for that of this process.
-        keeps_output: Whether its output is returned.
     """
 
     text: str

@@ -37,7 +37,6 @@ def product_fault(
     """Define a fault that calls a product's own code for each target node.
 
     Args:
-        product: Name of the product.
         summary: What happens, in a few words.
         inject: Takes the product, its `Members` and the `Node`; returns the evidence as text. An exception means
             that the fault did not take effect, and the report quotes it.

@@ -69,7 +69,6 @@ def prune(store: Path, limit: Retention, known: Path, made: Iterable[Run]) -> No
     """Remove the oldest runs beyond a limit, and name each on standard error. Errors become warnings.
 
     Args:
-        limit: The age, number or size of the runs to keep.
         known: The file with marks. The runs that are their evidence stay.
         made: Runs that stay in any case.
     """

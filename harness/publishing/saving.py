@@ -42,9 +42,7 @@ class SavedRun:
     """A run in a store.
 
     Attributes:
-        run: Its directory.
         result: What `verdict.json` holds: the result without certificates.
-        counterexample: The explanation of the result.
         record: Its entry in the store's index.
         failure: If the run would pass but its reports could not be written, a sentence that says so; else "". Commands
             then exit with 255, because CI must not pass without its reports.

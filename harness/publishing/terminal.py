@@ -45,7 +45,6 @@ def observe_in_terminal(test: Test, directory: Path, *, quiet: bool) -> Iterator
     """Yield the observers for `execute`. The panel stays until the block ends, and the terminal is then restored.
 
     Args:
-        directory: The run directory.
         quiet: Whether to show nothing on standard error, unless Ctrl-\\ asks for the pending operations.
     """
     with ExitStack() as cleanup:

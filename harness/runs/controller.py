@@ -46,7 +46,6 @@ class Controller:
     """Runs one test. Call `execute` once.
 
     Attributes:
-        directory: The run directory to write to.
         service_limit_s: As for `execute`.
         controls: The parts of the run; None until its history has begun.
     """

@@ -26,7 +26,6 @@ class Controls:
     """A run whose cluster is ready and whose history has begun. Use it only on the run's event loop.
 
     Attributes:
-        test: The plan, the system and the workload.
         directory: Where the run writes its files.
         first_leader: The leader when the history began, if the faults have triggers.
         script: The planned faults.

@@ -27,7 +27,6 @@ class FinishedRun:
     """A run and its verdict. Everything but `run` is in memory, and stays valid when the directory is removed.
 
     Attributes:
-        test: The resolved test.
         run: The directory that it wrote to.
         result: The verdict. If the run itself failed, its outcome is "infrastructure" or "harness".
         history: The recorded history; None if nothing was, or if the run exceeded its CPU time.

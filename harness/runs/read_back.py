@@ -29,7 +29,6 @@ def read_and_check(
     Args:
         directory: The run directory.
         budget: The time for reading, checking and verifying; None for the plan's time limit.
-        failure: How the run itself failed, if it did.
         verify: As for `analyze`.
 
     Returns:

@@ -21,12 +21,7 @@ FIRST_PROCESS: Final = 1_000_000
 
 
 class UnrecordedClients:
-    """Keeps clients for each node: as many as there are concurrent operations.
-
-    Args:
-        open_client: Opens a client at a node, for a process.
-        timeout_s: The timeout of one operation.
-    """
+    """Keeps clients for each node: as many as there are concurrent operations."""
 
     def __init__(self, open_client: Callable[[str, int], Client], timeout_s: float) -> None:
         self._open_client = open_client

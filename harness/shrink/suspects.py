@@ -111,7 +111,6 @@ def guess_causes(suspects: Suspects, first_s: float, last_s: float) -> list[Susp
     """Return the sets of faults that may reproduce a finding, the most promising first.
 
     Args:
-        suspects: All faults of the run.
         first_s, last_s: The last evidence that all was well, and the first of the damage.
     """
     # A burst stays whole, and the last resort has all faults: a write may be missed long before a fault destroys it.

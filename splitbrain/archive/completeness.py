@@ -39,7 +39,6 @@ class NightlyProblem:
     """A job, shard or run that is missing from a nightly run, or did not pass.
 
     Attributes:
-        state: What is wrong with the subject.
         subject: The job, shard or run, by name: "job jobs/kill".
         detail: A sentence about what is missing, or what to do.
         job: The name of the job that it belongs to; "" if that is not there.

@@ -64,7 +64,6 @@ def read(store: Path, *, verify: bool = False) -> list[Record]:
     """Read all runs, the oldest first. A damaged index is rebuilt, with a warning on standard error.
 
     Args:
-        store: The directory of run directories.
         verify: Whether to compare the index with every run directory. Only that notices lines that are gone or changed.
 
     Raises:

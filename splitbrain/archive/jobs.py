@@ -29,7 +29,6 @@ class Job:
     """The output of one job in one nightly run. Directories are named `<family>/<run>`.
 
     Attributes:
-        store: The job's store.
         records: The records of its checked runs.
         manifests: The manifests of its campaigns, by directory.
         unreadable: The directories that have neither.

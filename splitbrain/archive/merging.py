@@ -59,7 +59,6 @@ def merge_nightly(
             counts.
         pipeline: Equal for all attempts at one nightly run, if the CI service provides it.
         expected_jobs: How many jobs there should be; 0 for as many as in the previous nightly run.
-        known_findings: The findings that are known.
         only_new_fails: Whether findings of earlier nightly runs pass.
 
     Raises:

@@ -74,8 +74,6 @@ def prune(
     """Remove the oldest runs beyond a limit; yields a sentence for each.
 
     Args:
-        store: The directory of run directories.
-        limit: The age, number or size of the runs to keep.
         known_findings: Findings that are known, whose example runs are retained.
         spared: Runs that stay in any case, relative to the store.
 

@@ -74,7 +74,6 @@ class Run:
     """One run directory.
 
     Attributes:
-        path: Where it is.
         destination: Where it will be stored, if a worker executes it elsewhere. Its reports use that path in commands.
     """
 

@@ -203,7 +203,6 @@ def triage(records: Iterable[Record], known_findings: Iterable[KnownFinding] = (
 
     Args:
         records: All runs, the oldest first.
-        known_findings: Findings that are known.
         until: The nightly run to look at; later ones are left out.
     """
     past = list(_carry_over_files([record for record in _assign_nightlies(records) if record.date <= until]))

@@ -70,7 +70,6 @@ class RemoteError(InfrastructureError):
     """A command on a node failed or timed out.
 
     Attributes:
-        node, command: Where it ran, and what was run.
         status: The exit status; None after a timeout.
         output: The last lines of standard output and standard error.
     """

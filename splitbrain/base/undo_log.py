@@ -343,7 +343,6 @@ def undo_leftovers(
     """Undo what terminated runs have left behind, and yield each change that was still in effect.
 
     Args:
-        is_wanted: Selects the changes.
         includes_live: Whether to undo those of live runs too.
         amend: Returns the entry to use in place of a stored one, for a caller that has its credentials.
         report_manual: Reports a change that has no undo. Without it, such entries stay.

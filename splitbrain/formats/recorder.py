@@ -35,7 +35,6 @@ class Recorder:
     """Numbers and timestamps events, and appends them to a history file.
 
     Attributes:
-        events: The events recorded so far.
         listeners: Called with every event, after it has its index and time.
         start_ns: The run's clock when the history began.
     """

@@ -73,12 +73,7 @@ class ThreadContext(msgspec.Struct, eq=False, gc=False):  # a Struct because sev
 
     @classmethod
     def start(cls, concurrency: int, random: Random, *, nemesis: bool = True) -> ThreadContext:
-        """Create the context at time 0, where all threads are free and worker n runs process n.
-
-        Args:
-            concurrency: The number of workers.
-            nemesis: Whether there is a nemesis thread.
-        """
+        """Create the context at time 0, where all threads are free and worker n runs process n."""
         table = ThreadTable(concurrency, nemesis)
         return cls(
             time_ns=0,

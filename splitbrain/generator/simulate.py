@@ -38,7 +38,6 @@ def simulate(
 
     Args:
         complete: Decides how and when each operation completes.
-        concurrency: The number of workers.
         seed: The seed of the generator's random choices.
         max_events: The history is truncated after this many events.
 

@@ -29,7 +29,6 @@ class Cell(msgspec.Struct, frozen=True, kw_only=True):
     """The definition of one row of the table.
 
     Attributes:
-        workload: The name of the workload.
         configuration: The value of every dimension.
         faults: The fault types, sorted.
         guarantees: The status of each guarantee that the workload checks.

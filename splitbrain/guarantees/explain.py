@@ -51,8 +51,6 @@ class RunGuarantees:
     guarantee sequential consistency either.
 
     Attributes:
-        system: The name of the system.
-        table: Its guarantee table.
         settings: The value of each of its options, by the system's own names.
         checked: The guarantees that the run checks. Others do not count against a stronger one: a
             session that stays with the primary reads its own writes, whatever standbys return.

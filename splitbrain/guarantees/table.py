@@ -98,7 +98,6 @@ class GuaranteeTable:
 
     Args:
         dimensions: The options that matter, each with its values, safest first.
-        allowed_violations: The exceptions to the guarantees.
         faults: Fault types to run, alone and together ("partition+kill"), beside the usual ones and those
             that an `AllowedViolation` lists.
         workloads: The workloads that test the guarantees.

@@ -72,7 +72,6 @@ class Events(Sequence[Op]):
             descriptor: Of the JSON lines. It is duplicated, so the caller may close it.
             starts, ends: The bytes where each block of lines begins and ends.
             firsts: The index of each block's first event.
-            count: The total number of events.
         """
         self._path = path
         self._starts = starts

@@ -86,7 +86,6 @@ class Parts:
 
     Attributes:
         fault_events: The events of the nemesis.
-        event_count: The number of all events so far.
 
     Raises:
         StoreError: The temporary file cannot be written.

@@ -18,7 +18,6 @@ class RunTraits:
     """The properties of a run that a condition can test before the run starts.
 
     Attributes:
-        plan: The resolved plan.
         operations: The `f` values that the workload can send.
         fault_needs: The requirements of the plan's faults, as in `FaultKind.needs`.
         is_simulated: As in `EnvironmentKind`.
@@ -38,7 +37,6 @@ class Condition:
 
     Attributes:
         needs: Completes the error "--option does not apply: it needs …".
-        holds: Tests whether a run satisfies it.
         option: The other option that it depends on, if any. A hunt may vary that one.
     """
 

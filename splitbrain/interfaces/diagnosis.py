@@ -11,7 +11,6 @@ class Diagnosis(msgspec.Struct, frozen=True):
     """The result of one check.
 
     Attributes:
-        environment: The environment's name.
         capability: What was checked, such as "engine" or a fault.
         detail: What the check found. For a fault that works, the option that it needs, if any.
         remedy: What to do if the capability is not available.

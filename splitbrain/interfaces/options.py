@@ -25,7 +25,6 @@ def prefix_clashing(options: Iterable[Option], owner: str, taken: Sequence[Optio
 
     Args:
         options: Of a system or an environment.
-        owner: Its name.
         taken: Options that keep their names.
     """
     taken_names = {option.name for option in taken}

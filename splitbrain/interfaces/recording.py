@@ -55,7 +55,6 @@ class Recording:
 
     Attributes:
         kinds: The kinds to record; None for all.
-        limit: The maximum number of events.
         left_out: The number of events beyond the limit.
     """
 

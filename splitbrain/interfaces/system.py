@@ -115,7 +115,6 @@ class Deployment:
             Triggers wait for them, and reports show them (`reports/counterexample/logs.py`).
         saved_directories: Directories below `Node.data` that a run saves with the node's logs. Copying needs the
             programs sh, test, find, wc, dd and base64 on the node. They are not searched for crashes.
-        options: The system's own options.
         hunt_options: By option name, the values that `splitbrain hunt` tries, starting with the safest.
         guarantees: Its guarantees in each configuration; None if unspecified.
         nodes: The default number of nodes. A hunt may try others, unless `defaults` names a number.

@@ -123,7 +123,6 @@ class ProbeResult(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True)
     """The result of one probe on one node, or on the CLUSTER.
 
     Attributes:
-        probe: Its name.
         is_required: Whether it must pass for the run to be valid.
         problem: Why it last failed, as a clause; "" if it passed.
         waited_s: From the end of the last fault, or else of the main phase, until the wait ended.
@@ -184,7 +183,6 @@ class Servers(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
 
     Attributes:
         exits: In the order in which they were noticed; None if the environment cannot see exits.
-        recovery: The limit for a recovery.
         overruns: The first start and the stops, where they took too long.
         probes: In the order in which they were polled.
         series: The requests of the probes `reads` and `writes`.

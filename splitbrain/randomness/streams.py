@@ -18,11 +18,7 @@ __all__ = ["Random", "Streams"]
 
 
 class Streams:
-    """A family of independent `random.Random`, each named.
-
-    Attributes:
-        seed: The seed from which all streams are derived.
-    """
+    """A family of independent `random.Random`, each named."""
 
     def __init__(self, seed: int) -> None:
         self.seed = seed

@@ -85,7 +85,6 @@ class HuntOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_on
     Attributes:
         time_limit_s: The length of the search. Without it and without `runs`, five minutes.
         runs: The maximum number of runs, over all shards.
-        keep_going: Whether it continues after a finding.
     """
 
     time_limit_s: Annotated[float, msgspec.Meta(gt=0)] | None = None
@@ -116,7 +115,6 @@ class Hunt(Campaign):
     """Chooses the runs of a hunt, and summarizes them.
 
     Attributes:
-        swarm: Samples the runs.
         findings: By their identity, in the order in which they were found.
         plans: The plan of each run with a new finding, by its number. Unlike a stored plan, it has its passwords.
         slow_runs: Those of them whose plan takes minutes to fail, because of a recovery limit that the hunt chose.

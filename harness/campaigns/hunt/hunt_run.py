@@ -159,7 +159,6 @@ class HuntRunFacts:
         states: The states that it reached (`states.py`).
         missing: The required guarantees that it did not test, each with its advice.
         limits, warnings: Its coverage gaps and its warnings: a sentence for each `CoverageGap.rule`.
-        has_served: Whether any operation succeeded.
         rejects_size: Whether no operation succeeded with a number of nodes that the hunt had chosen.
         operations, faults: How many operations clients sent, and how many faults count (`count_faults`).
         failovers: As in `Result`.

@@ -50,7 +50,6 @@ class InstrumentationCheck(NamedTuple):
 
     Attributes:
         sentence: For the counterexample; "" if the run was not instrumented.
-        is_caused_by_tracer: Whether the finding is caused by the tracer.
     """
 
     sentence: str = ""

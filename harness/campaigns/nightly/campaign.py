@@ -43,7 +43,6 @@ class ConfigurationRun(PlannedRun[None]):
     """One planned run of a configuration, with its expected result.
 
     Attributes:
-        expect: The expected outcome.
         finds: With "shows": anomaly types, of which it should show one.
         configuration: The index of its configuration in the nightly run, from 0.
         is_variant: Whether an earlier configuration differs only in what `configuration_of` leaves out, such as the

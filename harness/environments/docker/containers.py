@@ -58,8 +58,6 @@ class NodeContainer:
     """Our running container of one node.
 
     Attributes:
-        node: The node's name.
-        container: The container's id.
         address: Its IP address on the run's network.
         host_key: The public key of its sshd.
         pid: The pid of its first process on the engine's machine.
@@ -78,9 +76,7 @@ class ProductContainerSpec:
 
     Attributes:
         node: The container whose namespaces it joins.
-        image: The product's image.
         mounts: By mount point, a volume name or a host directory.
-        command: What it runs.
         start: Provides its environment, user, working directory and shared memory.
         limits: The engine's arguments for memory and CPU limits.
         program: The name of the program that it runs; "" for a one-off command.
@@ -116,9 +112,7 @@ def create_node(
     """Create and start our container for one node, and wait for its address and host key.
 
     Args:
-        run_id, node: Determine the container's name and labels.
         image: The tag from `images.build_node_image`.
-        network: The name of the run's network.
         public_key: The SSH key that may log in as root.
         directory: The host directory of a loop disk (`volume.py`); "" for a Docker volume.
 
@@ -185,7 +179,6 @@ def create_product_container(
     """Create a product's container without starting it, and return its id.
 
     Args:
-        run_id: Determines the container's name and labels.
         files: By relative name, the text or local path of each file to copy in.
         directory: Where the files go in the container.
     """
@@ -357,7 +350,6 @@ def remove_run(client: DockerClient, run_id: str, owner: str, threads: Executor)
 
     Args:
         run_id, owner: The values of RUN_LABEL and OWNER_LABEL.
-        threads: Runs the removals in parallel.
 
     Returns:
         What was removed: "container splitbrain-...-n1".

@@ -41,10 +41,7 @@ class DockerDisks(TracedDisks):
     """Also implements `FindsUsedFiles` of `splitbrain.interfaces.protocols`.
 
     Args:
-        control: Runs commands on the nodes.
-        nodes: The nodes, by name.
         volumes: The loop disks, by node; empty without `--disk loop`.
-        threads: Runs blocking calls.
         call_tracer: Reaches the crash-point tracer; None if the servers run without it.
     """
 

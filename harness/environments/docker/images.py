@@ -61,7 +61,6 @@ def build_node_image(
     Args:
         base_image: The user's choice; None for the default.
         is_abandoned: Polled to cancel the build.
-        report_progress: Receives progress reports.
 
     Raises:
         InfrastructureError: There is no base image, or the build failed.
@@ -150,9 +149,7 @@ def build(client: DockerClient, context: bytes, tag: str, base: str, progress: B
 
     Args:
         context: The build context as a tar.
-        tag: The new image's name and tag.
         base: The value of the build argument BASE.
-        progress: Receives the build's output.
 
     Raises:
         InfrastructureError: The build failed. The message has its last lines.

@@ -75,10 +75,6 @@ class RunContext:
     """The state that all nodes of a run share.
 
     Attributes:
-        client, threads: The engine, and the threads that call it.
-        run_id: Part of the name of every resource.
-        control: Runs commands on the nodes.
-        product, image, options: The product under test.
         data: The mount point of the node's volume in the programs' containers.
         is_traced: Whether to trace the file operations of the programs.
     """

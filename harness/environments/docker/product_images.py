@@ -56,10 +56,8 @@ class ProductImages:
     """Finds, pulls or builds product images.
 
     Attributes:
-        client: The engine.
         base: The Debian image that local images are built on; None means the usual one.
         is_abandoned: Whether the image is no longer needed.
-        report_progress: Receives progress reports.
     """
 
     client: DockerClient

@@ -97,7 +97,6 @@ class Provision:
         """Create the network and the nodes, connect to each, and start every server.
 
         Args:
-            product: The product under test.
             nodes: The names of the replicas.
             options: The product's options.
             own_options: The environment's options.

@@ -35,7 +35,6 @@ class Remote(Protocol):
         Args:
             arguments: The program and its arguments. No shell interprets them.
             timeout_s: Seconds after which RemoteError is raised.
-            stdin: The command's input.
         """
 
     async def check(self, arguments: Sequence[str], *, timeout_s: float = 10.0, stdin: bytes = b"") -> str:

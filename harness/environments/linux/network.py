@@ -66,7 +66,6 @@ class IptablesNet(CountsPackets):
     """Implements `Net` and its capabilities: `ShapesLinks`, `ClogsLinks`, `BlocksPorts`, `ReadsFilters`.
 
     Args:
-        control: Runs commands on the nodes.
         ports: TCP ports on which the product listens; a partitioned link is probed there, too.
 
     Attributes:

@@ -30,7 +30,6 @@ class TracedDisks(ABC):
     """Implements `BreaksDisks`, `OutlastsCrashes` and `TearsWrites` of `splitbrain.interfaces.protocols`.
 
     Args:
-        nodes: By name.
         volumes: The dedicated disks, by node; empty if they have none.
         call_tracer: Reaches the crash-point tracer; None if the servers run without it.
     """

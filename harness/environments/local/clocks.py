@@ -57,7 +57,6 @@ class LocalClocks:
     """Implements `Clocks` and `DriftsClocks` of `splitbrain.interfaces.protocols`.
 
     Args:
-        nodes: By name.
         code: From `compile_clock_functions`.
     """
 
@@ -119,7 +118,6 @@ class LocalFaketimeClocks:
     """Implements `Clocks` and `MayMissPrograms` of `splitbrain.interfaces.protocols`.
 
     Args:
-        nodes: By name.
         directory: The run's directory, which gets the compiled preload.c and each node's offset.
     """
 

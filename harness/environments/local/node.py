@@ -63,7 +63,6 @@ class LocalNode(SupervisedNode):
         is_traced: Whether to trace the file operations of the programs.
 
     Attributes:
-        directory: Where it keeps everything but a dedicated disk.
         logs: Each program's log file.
         supervisors: The parent process of each program that was started.
         machine: Its pid namespace, from its first command on; None where there can be none.

@@ -32,7 +32,6 @@ class SimDatagramTransport(asyncio.DatagramTransport):
 
     Attributes:
         sequence: Identifies the socket in the trace.
-        address: The local address.
         context: The context in which protocol callbacks run.
     """
 

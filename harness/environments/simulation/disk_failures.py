@@ -50,7 +50,6 @@ class DiskFailures:
     """The current failures of one host's disk.
 
     Attributes:
-        fault: The injected fault, or None.
         calls_left: For the failure of a single call, how many such calls are to come, including the one that fails.
         has_misbehaved: Whether it has had one of the world's random failures, which no fault records.
     """

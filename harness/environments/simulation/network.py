@@ -238,7 +238,6 @@ class Network(Topology):
         """Create a datagram socket on the caller's host.
 
         Args:
-            protocol_factory: Creates the socket's protocol.
             local: (host, port) to bind to; None for an ephemeral port.
             remote: (host, port) to connect to, or None.
 

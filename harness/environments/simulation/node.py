@@ -69,11 +69,8 @@ class SimNode:
         lines: The log.
         exits: Every end of the server that no fault caused.
         normal_exits: The exit statuses after which it is restarted.
-        clock, monotonic: The wall clock and the monotonic clock.
-        disk, disk_failures: The disk and its current failures.
         cpu_share: The server's CPU limit as a fraction of a core; 0 for no limit.
         throttled_ns: Total time for which that limit blocked the server.
-        frozen: Whether the whole machine is frozen.
     """
 
     def __init__(self, loop: SimLoop, name: str, program: ServerProgram) -> None:

@@ -43,7 +43,6 @@ class Process:
     """A server from its start to its death.
 
     Attributes:
-        host: The name of its host.
         number: Identifies the process in the trace.
         free: Whether its callbacks may run: it is running and not blocked.
         blocked, blocked_until_ns: Whether it waits in a system call, and until when if that is known.
@@ -52,7 +51,6 @@ class Process:
         sockets: Its open sockets, by sequence number.
         log: Writes one log line. Uncaught errors go there.
         wall_ns, monotonic: The host's clocks.
-        random: Its seeded random stream.
         effect_hook: Called with each of its effects, or None.
     """
 

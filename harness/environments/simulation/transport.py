@@ -32,7 +32,6 @@ class SimTransport(asyncio.Transport):
 
     Attributes:
         sequence: Identifies the transport in the trace.
-        host, port: The local address.
         context: The context in which protocol callbacks run.
         process: The owner; None for the harness and the clients.
         gone: Whether the socket is closed. Further segments get a reset.

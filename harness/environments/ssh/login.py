@@ -36,7 +36,6 @@ class SshSettings:
         agent: Whether to try the agent and the default key files.
         known_hosts: Files of host keys; empty for ~/.ssh/known_hosts.
         strict: Whether to check host keys.
-        jump: The jump host, if any.
         sudo: Whether to run every command with `sudo -n`.
         config: An OpenSSH client configuration; None for ~/.ssh/config, if that exists.
     """

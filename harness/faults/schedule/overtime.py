@@ -47,11 +47,9 @@ class WithOvertime(msgspec.Struct, frozen=True):
         missing: Fault types that were neither started within the time limit nor healed in overtime.
         awaits_injection: Whether an injection that is in progress is a reason for overtime.
         is_injecting: Whether there is such an injection.
-        awaits_upgrade: Whether a rolling upgrade is still in progress.
         before_follow_ups: As from `FaultScript.find_before_follow_ups`.
         awaits_follow_up: Whether the latest fault of a scenario was one of these.
         failover_waits_ns: By the index of each attempt at the first failover, its wait, if that may move the limit.
-        is_overtime: Whether overtime has begun.
     """
 
     limited: TimeLimit

@@ -145,7 +145,6 @@ class Scenario:
     """One scenario of the table.
 
     Attributes:
-        kinds: The types of its faults.
         build: Draws its faults, in order.
         weight: How often a hunt tries it. One that is mostly contained in others has less than 1, and one that
             hunts compose from a single fault and an overlap or a follow-up has 0.

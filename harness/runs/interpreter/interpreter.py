@@ -52,7 +52,6 @@ class Interpreter:
 
     Args:
         recorder: Writes the history and provides the clock.
-        concurrency: The number of client workers.
         open_client: Called with a worker's number and a process; returns a new client.
         nemesis: Runs fault operations; None for a run without faults.
         random: The stream for all random choices of generators.
