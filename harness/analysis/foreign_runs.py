@@ -15,7 +15,8 @@ import msgspec
 
 from splitbrain.base.errors import UsageError
 from splitbrain.base.output import escape_line
-from splitbrain.formats.foreign import LOG, RESULTS, Directory, list_first_values, read_directory
+from splitbrain.formats.foreign.initial_value import list_first_values
+from splitbrain.formats.foreign.jepsen_directory import LOG, RESULTS, Directory, read_directory
 from splitbrain.formats.reader import find_run_directory
 from splitbrain.formats.validate import quote_value
 from splitbrain.harness.analysis.suites import is_transactional

@@ -58,7 +58,7 @@ def check_file(options: CheckOptions, budget: Budget) -> tuple[History, Result]:
 
 def _check_foreign_directory(path: Path, options: CheckOptions, budget: Budget) -> tuple[History, Result]:
     """Check another tool's run directory with its test's settings, unless the options override them."""
-    from splitbrain.formats.foreign import read_directory
+    from splitbrain.formats.foreign.jepsen_directory import read_directory
     from splitbrain.harness.analysis import foreign_runs
 
     directory = read_within(budget, path, read_directory, path)

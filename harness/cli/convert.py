@@ -62,7 +62,7 @@ def convert(source: Path, target: Path, names: Sequence[str] = ()) -> int:
 
 def _read(source: Path, names: Names) -> History:
     """Read a history. For a run directory of Jepsen, the test's settings go into the header."""
-    from splitbrain.formats.foreign import read_directory
+    from splitbrain.formats.foreign.jepsen_directory import read_directory
     from splitbrain.harness.analysis.foreign_runs import apply_directory
 
     path = find_run_directory(source)

@@ -26,7 +26,7 @@ from splitbrain.base.deadline import check_deadline
 from splitbrain.base.errors import HistoryError
 from splitbrain.formats.fields import HarmlessFields
 from splitbrain.formats.files import LINE_BYTES_MAX, open_history
-from splitbrain.formats.foreign import needs_adapting
+from splitbrain.formats.foreign.adapters import needs_adapting
 from splitbrain.formats.infer_model import guess_model
 from splitbrain.formats.json_lines import read_header
 from splitbrain.formats.normalize import TimeCheck, is_in_order

@@ -34,7 +34,7 @@ from numpy.typing import NDArray
 
 from splitbrain.base.memory import gc_paused
 from splitbrain.formats.fields import HarmlessFields
-from splitbrain.formats.foreign import needs_adapting
+from splitbrain.formats.foreign.adapters import needs_adapting
 from splitbrain.formats.infer_model import guess_model
 from splitbrain.formats.json_lines import JsonLines
 from splitbrain.formats.normalize import TimeCheck, is_in_order

@@ -105,7 +105,7 @@ def open_json_lines(path: Path) -> Iterator[JsonLines | None]:
 
 
 def _translate_edn(path: Path, opened: ExitStack) -> JsonLines | None:
-    from splitbrain.formats.foreign import IrregularEdnError, write_json_lines
+    from splitbrain.formats.foreign.edn_lines import IrregularEdnError, write_json_lines
 
     with open_history(path) as edn, ExitStack() as unfinished:
         first_line = edn.readline(_HEADER_BYTES_MAX)

@@ -259,7 +259,7 @@ def translate_faults(fault_events: Sequence[Op], header: Header) -> tuple[list[O
     """Return the events of another tool's nemesis in our form, and the header with the facts of their faults."""
     if header.splitbrain or not fault_events:
         return list(fault_events), header
-    from splitbrain.formats.foreign import adapt_faults
+    from splitbrain.formats.foreign.adapters import adapt_faults
 
     events, header = adapt_faults([WrittenEvent(*msgspec.structs.astuple(op)) for op in fault_events], header)
     return [make_op(event, event.index) for event in events], header
@@ -368,7 +368,7 @@ def _read_array(raw: bytes, names: Names) -> _ParsedFile:
 
 def _read_page(raw: bytes) -> _ParsedFile:
     """Parse Porcupine's HTML visualization."""
-    from splitbrain.formats.foreign import read_page
+    from splitbrain.formats.foreign.porcupine import read_page
 
     records, line = read_page(raw.decode("utf-8", errors="replace"))
     return replace(_read_objects(records, [line] * len(records), NO_NAMES), lines=())
@@ -397,7 +397,7 @@ def _read_objects(objects: Sequence[Any], lines: Sequence[int], names: Names) ->
     if names == NO_NAMES and has_plain_times and other_fields.accept_objects(records):
         notes = other_fields.notes
     else:
-        from splitbrain.formats.foreign import RecordError, translate
+        from splitbrain.formats.foreign.records import RecordError, translate
 
         try:
             translation = translate(records, names)
@@ -486,7 +486,7 @@ def _parse_header_line(line: int, text: bytes) -> Header | None:
 
 def _read_edn(path: Path, raw: bytes, names: Names, ignored_fields: Sequence[str]) -> _ParsedFile:
     """Parse Jepsen's history.edn: one vector of maps, or one map per line."""
-    from splitbrain.formats.foreign import EdnError, read_edn
+    from splitbrain.formats.foreign.edn import EdnError, read_edn
 
     text = raw.decode("utf-8", errors="replace")
 
@@ -543,7 +543,7 @@ def _find_lines(text: str, offsets: Iterable[int]) -> list[int]:
 
 def _read_text(path: Path, raw: bytes) -> _ParsedFile:
     """Parse Jepsen's history.txt or jepsen.log. Any other text is rejected here."""
-    from splitbrain.formats.foreign import TextError, is_log, is_table, read_text
+    from splitbrain.formats.foreign.jepsen_text import TextError, is_log, is_table, read_text
 
     text = raw.decode("utf-8", errors="replace")
     if not is_table(text) and not is_log(text):
@@ -587,7 +587,7 @@ def _build_history(file: _ParsedFile, header: Header, preferred: Sequence[str], 
         is_reordered = bool(file.broken) and any(event.index != position for position, event in enumerate(events))
         notes = file.notes
         if ignored or not header.splitbrain:
-            from splitbrain.formats.foreign import remove_notes
+            from splitbrain.formats.foreign.client_notes import remove_notes
 
             events, skipped = remove_notes(events, header.model, ignored)
             notes += skipped
@@ -638,7 +638,7 @@ def _interpret(
     if header.splitbrain:
         events = normalize.split_keys(events)
         return events, msgspec.structs.replace(header, model=header.model or guess_model(events).model)
-    from splitbrain.formats.foreign import adapt
+    from splitbrain.formats.foreign.adapters import adapt
 
     return adapt(events, header, preferred)
 

@@ -20,7 +20,7 @@ from typing import Any, BinaryIO, Final
 import msgspec
 import numpy as np
 
-from splitbrain.formats.foreign import WHOLE_FILE_MODELS
+from splitbrain.formats.foreign.adapters import WHOLE_FILE_MODELS
 from splitbrain.formats.infer_model import guess_model
 from splitbrain.formats.normalize import TimeCheck
 from splitbrain.formats.validate import shows_keys

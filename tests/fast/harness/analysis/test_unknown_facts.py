@@ -7,7 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.formats.foreign import Directory
+from splitbrain.formats.foreign.jepsen_directory import Directory
 from splitbrain.harness.analysis import equal_times
 from splitbrain.harness.analysis.foreign_runs import apply_directory
 from splitbrain.harness.analysis.results import build_history_result

@@ -14,7 +14,9 @@ from splitbrain.base.errors import SplitbrainError
 from splitbrain.base.progress import reporting_to
 from splitbrain.checkers.transactions import column_reader
 from splitbrain.formats import columnar, json_lines, reader
-from splitbrain.formats.foreign import IrregularEdnError, edn_lines, read_edn, write_json_lines
+from splitbrain.formats.foreign import edn_lines
+from splitbrain.formats.foreign.edn import read_edn
+from splitbrain.formats.foreign.edn_lines import IrregularEdnError, write_json_lines
 from splitbrain.formats.repeated_names import find_other_names
 from splitbrain.harness.analysis.loading import load_history
 from splitbrain.harness.analysis.options import CheckOptions
