@@ -34,7 +34,7 @@ from splitbrain.harness.faults.catalogue import find_unavailable_kinds, general_
 from splitbrain.harness.faults.fault import SYSTEM_NEEDS
 from splitbrain.interfaces.diagnosis import Diagnosis
 from splitbrain.interfaces.environment_kind import Environment, all_environments, find_environment
-from splitbrain.interfaces.protocols import CRASH_POINTS, Tunable
+from splitbrain.interfaces.protocols import CRASH_POINTS
 
 if TYPE_CHECKING:
     from docker import DockerClient
@@ -187,11 +187,8 @@ def _check_base_image(client: DockerClient, chosen: str | None) -> Diagnosis:
 
 def _check_faults(environment: Environment, options: Mapping[str, Any]) -> Iterator[Diagnosis]:
     """Yield a diagnosis for each fault: the option that it needs if it works here, or else the reason and a remedy."""
-    lacking: Mapping[str, str] = {}
-    unsupported_by_default: Mapping[str, str] = {}
-    if isinstance(environment, Tunable):
-        lacking = find_unavailable_kinds(environment.find_unavailable(options))
-        unsupported_by_default = find_unavailable_kinds(environment.find_unavailable({}))
+    lacking = find_unavailable_kinds(environment.find_unavailable(options))
+    unsupported_by_default = find_unavailable_kinds(environment.find_unavailable({}))
     name = environment.name
     is_simulated = find_environment(name).is_simulated
     docker_faults = find_environment("docker")(0, None).faults

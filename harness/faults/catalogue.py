@@ -19,7 +19,7 @@ from splitbrain.harness.faults.fault import INTERFACES, FaultKind
 from splitbrain.harness.faults.shapes import ALL_SHAPES, COORDINATOR_SHAPES
 from splitbrain.harness.faults.targets import GROUP_TARGETS, validate
 from splitbrain.interfaces.environment_kind import Environment
-from splitbrain.interfaces.protocols import CRASH_POINTS, ChangesMembers, SwitchesOver, Tunable
+from splitbrain.interfaces.protocols import CRASH_POINTS, ChangesMembers, SwitchesOver
 from splitbrain.interfaces.system import Deployment
 from splitbrain.plan.groups import COORDINATOR
 from splitbrain.plan.plan import AUTO_TARGET, COMMAND_TABLES, Plan
@@ -63,13 +63,12 @@ def available_faults(environment: Environment, options: Mapping[str, Any]) -> fr
     available = {name for name, kind in general_faults().items() if kind.needs <= offered}
     if CRASH_POINTS in offered:
         available.add(CRASH_POINTS)
-    if isinstance(environment, Tunable):
-        available -= find_unavailable_kinds(environment.find_unavailable(options)).keys()
+    available -= find_unavailable_kinds(environment.find_unavailable(options)).keys()
     return frozenset(available)
 
 
 def find_unavailable_kinds(lacking: Mapping[str, str]) -> dict[str, str]:
-    """Map each general fault type that `Tunable.find_unavailable` rules out, and CRASH_POINTS, to the reason."""
+    """Map each general fault type that `Environment.find_unavailable` rules out, and CRASH_POINTS, to the reason."""
     reasons = {name: kind.why_unavailable(lacking) for name, kind in general_faults().items()}
     reasons[CRASH_POINTS] = lacking.get(CRASH_POINTS, "")
     return {name: reason for name, reason in reasons.items() if reason}
@@ -119,7 +118,7 @@ def validate_faults(plan: Plan, offered: Set[str], lacking: Mapping[str, str] = 
     Args:
         offered: The fault capabilities of the environment and the system, as in `FaultKind.needs`.
         lacking: The capabilities that are unavailable on this machine, each with the reason; see
-            `Tunable.find_unavailable`.
+            `Environment.find_unavailable`.
 
     Raises:
         PlanError: The environment or the system lacks something that a fault needs.

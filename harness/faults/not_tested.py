@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
 from splitbrain.interfaces.environment_kind import Environment, environment_traits
-from splitbrain.interfaces.protocols import CRASH_POINTS, POWER_OFF, Tunable
+from splitbrain.interfaces.protocols import CRASH_POINTS, POWER_OFF
 from splitbrain.verdicts.fault_facts import find_facts
 
 BUGS: Final = {
@@ -29,7 +29,7 @@ def list_not_tested(environment: Environment, options: Mapping[str, Any], kinds:
     offered = set(environment.faults)
     if "disks" in offered:
         offered.add(POWER_OFF)
-    lacking = environment.find_unavailable(options) if isinstance(environment, Tunable) else {}
+    lacking = environment.find_unavailable(options)
     sentences = []
     replaced = {NEED_OF_EFFECT.get(find_facts(kind).effect) for kind in kinds}
     untestable = []

@@ -39,11 +39,7 @@ from splitbrain.interfaces.environment_kind import (
     find_environment,
 )
 from splitbrain.interfaces.protocols import (
-    EntersNamespace,
-    HasFixedNodeCount,
-    HasServices,
     Traced,
-    Tunable,
 )
 from splitbrain.interfaces.system import Deployment
 from splitbrain.plan import Plan
@@ -123,8 +119,7 @@ def enter_namespace(on: str) -> None:
     Only a command may call this, and before it resolves a plan or starts a worker.
     """
     environment = find_environment(on)(0, None)
-    if isinstance(environment, EntersNamespace):
-        environment.enter_namespace()
+    environment.enter_namespace()
 
 
 def _survey(environment: Environment, selection: Selection) -> Survey:
@@ -132,8 +127,8 @@ def _survey(environment: Environment, selection: Selection) -> Survey:
     # Finding the available faults may start a container, so it is skipped unless they are needed.
     needs_default_faults = selection.given is not None and not names_faults(selection.given)
     return Survey(
-        nodes=environment.count(options) if isinstance(environment, HasFixedNodeCount) else 0,
-        services=environment.list_services(options) if isinstance(environment, HasServices) else (),
+        nodes=environment.count(options),
+        services=environment.list_services(options),
         capabilities=environment.faults,
         faults=available_faults(environment, options) if needs_default_faults else frozenset(),
     )
@@ -147,13 +142,12 @@ def _check_environment(test: Test) -> None:
     environment = test.build_environment()
     if plan.world and not isinstance(environment, Traced):
         raise PlanError(f"A world can be chosen on sim only, and the plan is for {plan.on}: leave out --world.")
+    reason = environment.explain_unusable(plan.options)
+    if reason is not None:
+        raise InfrastructureError(f"Cannot start the {plan.on} environment: {reason}.")
     lacking: Mapping[str, str] = {}
-    if isinstance(environment, Tunable):
-        reason = environment.explain_unusable(plan.options)
-        if reason is not None:
-            raise InfrastructureError(f"Cannot start the {plan.on} environment: {reason}.")
-        if plan.nemesis or plan.watch_files:
-            lacking = environment.find_unavailable(plan.options)
+    if plan.nemesis or plan.watch_files:
+        lacking = environment.find_unavailable(plan.options)
     validate_faults(plan, environment.faults | system_faults(test.system, plan), lacking)
     check_lists(plan, test.system, test.clients.operations, observed=test.environment.is_simulated)
 

@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from splitbrain.interfaces.protocols import Cluster, Option
     from splitbrain.interfaces.system import Deployment
     from splitbrain.plan import Setting
+    from splitbrain.plan.plan import Service
 
 
 class Environment:
@@ -75,6 +76,28 @@ class Environment:
             InfrastructureError: On entry. Provisioning failed; the message includes a remedy.
         """
         raise NotImplementedError
+
+    def enter_namespace(self) -> None:
+        """Re-execute this program in a namespace, if that gives it privileges that this environment needs."""
+
+    def explain_unusable(self, options: Mapping[str, Any]) -> str | None:
+        """Return why it cannot start with these options and what to do about it; None if it can start."""
+        return None
+
+    def find_unavailable(self, options: Mapping[str, Any]) -> Mapping[str, str]:
+        """Return "problem; remedy" for each fault requirement that is unavailable here with these options.
+
+        A key is a fault interface, a capability, CRASH_POINTS, POWER_OFF, or an entry of `FaultKind.uses`.
+        """
+        return {}
+
+    def count(self, options: Mapping[str, Any]) -> int:
+        """Return the number of existing machines that these options name; 0 if it creates its own nodes."""
+        return 0
+
+    def list_services(self, options: Mapping[str, Any]) -> tuple[Service, ...]:
+        """Return the service of each node, those of groups last; () if these options give no roles."""
+        return ()
 
     def list_targets(self, options: Mapping[str, Any]) -> Sequence[str]:
         """List the existing systems that a run would modify; empty if it creates its own cluster.

@@ -1,6 +1,6 @@
 """The protocols through which environments, systems, clients and faults work together.
 
-The base classes `Cluster`, `Environment` and `System` declare properties as attributes with defaults. Optional
+The base classes `Cluster`, `Environment` and `System` have attributes and methods with defaults. Other optional
 behaviour is a protocol: code tests whether an object has a capability (`Simulated`, `Net`, ...), never which class it
 has.
 
@@ -30,7 +30,6 @@ from splitbrain.interfaces.conditions import Condition
 from splitbrain.interfaces.product_protocol import Image, Members, Node
 from splitbrain.observations.servers import Overrun, ServerExit
 from splitbrain.plan.groups import APPLICATION
-from splitbrain.plan.plan import Service
 from splitbrain.plan.script import FileOperation, Trigger
 from splitbrain.randomness.streams import Random, Streams
 
@@ -574,48 +573,6 @@ class ObservesNodes(Protocol):
 
     def block_links_now(self, links: Iterable[Link]) -> None:
         """Block these links immediately, until the next `Net.cut`."""
-
-
-@runtime_checkable
-class EntersNamespace(Protocol):
-    """An environment that needs more privileges than the user has, and can get them in a namespace."""
-
-    def enter_namespace(self) -> None:
-        """Re-execute this program with those privileges, unless it has them already or cannot get them."""
-
-
-@runtime_checkable
-class Tunable(Protocol):
-    """An environment with its own options, whose available faults depend on them and on the machine."""
-
-    @property
-    def options(self) -> tuple[Option, ...]:
-        """Its options. `cluster` receives their values together with the system's."""
-
-    def explain_unusable(self, options: Mapping[str, Any]) -> str | None:
-        """Return why it cannot start with these options and what to do about it; None if it can start."""
-
-    def find_unavailable(self, options: Mapping[str, Any]) -> Mapping[str, str]:
-        """Return "problem; remedy" for each fault requirement that is unavailable here with these options.
-
-        A key is a fault interface, a capability, CRASH_POINTS, POWER_OFF, or an entry of `FaultKind.uses`.
-        """
-
-
-@runtime_checkable
-class HasFixedNodeCount(Protocol):
-    """An environment of existing machines, which determine the number of nodes."""
-
-    def count(self, options: Mapping[str, Any]) -> int:
-        """Return the number of machines that these options name."""
-
-
-@runtime_checkable
-class HasServices(Protocol):
-    """An environment whose nodes may belong to services with different roles."""
-
-    def list_services(self, options: Mapping[str, Any]) -> tuple[Service, ...]:
-        """Return the service of each node, those of groups last; () if these options give no roles."""
 
 
 @runtime_checkable

@@ -12,7 +12,7 @@ from splitbrain.harness.faults.schedule.scenarios import find_scenario
 from splitbrain.harness.planning.default_faults import drop_unrequested_kills
 from splitbrain.harness.planning.plan_guarantees import keeps_data
 from splitbrain.harness.planning.test import Test
-from splitbrain.interfaces.protocols import CLIENTS, Tunable
+from splitbrain.interfaces.protocols import CLIENTS
 
 
 def choose_kinds(test: Test, user_fields: Collection[str], *, uses_scenarios: bool) -> tuple[str, ...]:
@@ -51,7 +51,7 @@ def _find_blockers(test: Test) -> dict[str, str]:
     """Return for each fault type that suits a test's system and size why it cannot be injected; "" if it can."""
     environment = test.build_environment()
     of_system = system_faults(test.system, test.plan)
-    lacking = environment.find_unavailable(test.plan.options) if isinstance(environment, Tunable) else {}
+    lacking = environment.find_unavailable(test.plan.options)
     obstacles = {}
     own_kinds = {name: find_fault(name) for name in test.plan.list_custom_faults()}
     for name, kind in (usable_faults() | own_kinds).items():

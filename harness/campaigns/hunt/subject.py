@@ -24,7 +24,7 @@ from splitbrain.harness.planning.selection import select
 from splitbrain.harness.planning.test import Test
 from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.interfaces.options import find_option_name, unprefix_options
-from splitbrain.interfaces.protocols import CRASH_POINTS, HasFixedNodeCount
+from splitbrain.interfaces.protocols import CRASH_POINTS
 from splitbrain.plan import Setting
 from splitbrain.plan.plan import Fields
 
@@ -174,7 +174,7 @@ class Subject:
 
     def _list_sizes(self) -> list[int]:
         environment = self._environment
-        has_given_machines = isinstance(environment, HasFixedNodeCount) and environment.count(self.plan.options) > 0
+        has_given_machines = environment.count(self.plan.options) > 0
         if has_given_machines or self.plan.groups or not SIZING_FIELDS.isdisjoint(self.fixed_fields):
             return []
         setups = [self.plainest._replace(nodes=nodes) for nodes in OTHER_SIZES]

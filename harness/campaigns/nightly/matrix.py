@@ -18,7 +18,6 @@ from splitbrain.harness.faults.catalogue import find_fault, system_faults, usabl
 from splitbrain.harness.planning.selection import select
 from splitbrain.interfaces.environment_kind import Environment, find_environment
 from splitbrain.interfaces.options import prefix_clashing
-from splitbrain.interfaces.protocols import Tunable
 from splitbrain.interfaces.system import Deployment
 from splitbrain.plan import Plan, Setting
 from splitbrain.verdicts.result import Result
@@ -90,7 +89,7 @@ def list_rows(system_name: str, on: str) -> list[Cell]:
 
 def _find_fault_kinds(system: Deployment, environment: Environment) -> set[str]:
     """Return the fault types that can be injected into this system in this environment."""
-    lacking = environment.find_unavailable({}) if isinstance(environment, Tunable) else {}
+    lacking = environment.find_unavailable({})
     offered = environment.faults | system_faults(system)
     return {name for name, kind in usable_faults().items() if kind.needs <= offered and name not in lacking}
 

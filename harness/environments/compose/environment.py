@@ -71,7 +71,7 @@ LOCK_POLL_S: Final = 0.1
 
 
 class ComposeEnvironment(Environment):
-    """Also implements `Tunable`, `HasFixedNodeCount` and `HasServices` of `splitbrain.interfaces.protocols`."""
+    """Attaches to the containers of a running Compose project."""
 
     name = "compose"
     faults = frozenset({"net", "processes", "clocks", CLIENTS}) | list_capabilities(HelperNet, UserProcesses)

@@ -50,7 +50,7 @@ PREFLIGHT_S: Final = 10.0
 
 
 class DockerEnvironment(Environment):
-    """Also implements `Tunable` of `splitbrain.interfaces.protocols`.
+    """Runs each node in containers on a private network.
 
     Args:
         base_image: The base of all built images. Defaults to SPLITBRAIN_BASE_IMAGE, then to Debian.

@@ -53,7 +53,7 @@ LOOPBACK = "127.0.0.1"
 
 
 class LocalEnvironment(Environment):
-    """Also implements `Tunable` of `splitbrain.interfaces.protocols`."""
+    """Runs servers as processes of this machine."""
 
     name = "local"
     options = (CLOCK_METHOD,)
@@ -72,9 +72,6 @@ class LocalEnvironment(Environment):
         if self.no_net:
             return faults
         return faults | {"net"} | list_capabilities(IptablesNet)
-
-    def explain_unusable(self, options: Mapping[str, Any]) -> str | None:
-        return None
 
     def find_unavailable(self, options: Mapping[str, Any]) -> Mapping[str, str]:
         reasons = dict(self._find_unsupported_link_faults())

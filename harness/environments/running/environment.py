@@ -16,7 +16,7 @@ from splitbrain.interfaces.system import Deployment
 
 
 class RunningEnvironment(Environment):
-    """Also implements `Tunable` and `HasFixedNodeCount` of `splitbrain.interfaces.protocols`."""
+    """Attaches to servers that are already running, by address."""
 
     name = "running"
     faults = frozenset({CLIENTS})
@@ -31,9 +31,6 @@ class RunningEnvironment(Environment):
         if self.count(options) == 0:
             return "no servers; specify them with --addresses HOST:PORT,HOST:PORT"
         return None
-
-    def find_unavailable(self, options: Mapping[str, Any]) -> Mapping[str, str]:
-        return {}
 
     def list_targets(self, options: Mapping[str, Any]) -> Sequence[str]:
         addresses = parse_addresses(options["addresses"].lower())

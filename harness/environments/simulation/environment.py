@@ -34,7 +34,7 @@ from splitbrain.randomness.streams import Streams
 
 
 class SimEnvironment(Environment):
-    """Implements `splitbrain.interfaces.protocols.Environment` and `Traced`.
+    """Runs servers in the simulation. Also implements `Traced` of `splitbrain.interfaces.protocols`.
 
     Attributes (may be changed until the loop is created):
         seed: Determines all random choices.
@@ -73,9 +73,6 @@ class SimEnvironment(Environment):
 
     def configure(self, fields: Mapping[str, Any]) -> None:
         self.world = read_world(fields)
-
-    def explain_unusable(self, options: Mapping[str, Any]) -> str | None:
-        return None
 
     def find_unavailable(self, options: Mapping[str, Any]) -> Mapping[str, str]:
         return {"memory limit": "the simulation does not track memory use"}

@@ -51,7 +51,7 @@ OPTIONS: Final = (
 
 
 class SshEnvironment(Environment):
-    """Also implements `Tunable` and `HasFixedNodeCount` of `splitbrain.interfaces.protocols`."""
+    """Runs servers on the user's machines, over SSH."""
 
     name = "ssh"
     faults = frozenset({"net", "processes", CLIENTS}) | list_capabilities(IptablesNet, NodeProcesses)
@@ -74,9 +74,6 @@ class SshEnvironment(Environment):
 
     def count(self, options: Mapping[str, Any]) -> int:
         return len(list_machines(options))
-
-    def find_unavailable(self, options: Mapping[str, Any]) -> Mapping[str, str]:
-        return {}
 
     def cluster(
         self, system: Deployment, nodes: Sequence[str], options: Mapping[str, Any], run_id: str

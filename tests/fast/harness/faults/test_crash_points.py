@@ -365,9 +365,6 @@ class FakeEnvironment(Environment):
     name = "laptop"
     faults = frozenset({"net", "processes", "disks", CRASH_POINTS})
 
-    def explain_unusable(self, options):
-        return None
-
     def find_unavailable(self, options):
         return {} if options else {"power off": "no disks; run as root"}
 
