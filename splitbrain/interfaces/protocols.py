@@ -287,18 +287,12 @@ class FreezesMachines(LimitsProcesses, Protocol):
 class BreaksDisks(Disks, Protocol):
     """On `disks`: disk faults other than power loss."""
 
-    def failure_types(self) -> frozenset[str]:
-        """Return the supported failure types.
-
-        They are "full", "read-only", "slow", "hung", "error" and "lying-fsync", and the failures of a single call:
-        "write-EIO", "write-ENOSPC", "sync-EIO" and "sync-ENOSPC".
-        """
-
     async def break_disk(self, node: str, kind: str, nth: int = 1) -> str:
         """Inject a disk failure and return evidence as text, such as the error of a test write.
 
         Args:
-            kind: One of `failure_types()`.
+            kind: "full", "read-only", "slow", "hung", "error" or "lying-fsync", or the failure of a single call:
+                "write-EIO", "write-ENOSPC", "sync-EIO" or "sync-ENOSPC".
             nth: For the failure of a single call, which of the next such calls fails (1 = the next).
 
         Raises:

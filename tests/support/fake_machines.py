@@ -153,9 +153,6 @@ class FakeMachines(Cluster):
 
     # disks
 
-    def failure_types(self) -> frozenset[str]:
-        return frozenset({"full", "hung"})
-
     async def power_off(self, node: str) -> int:
         await self.kill(node)
         return 0

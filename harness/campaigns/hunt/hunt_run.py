@@ -25,7 +25,7 @@ from splitbrain.harness.campaigns.hunt.states import find_states
 from splitbrain.harness.campaigns.hunt.time_use import Stopwatch
 from splitbrain.harness.campaigns.planned_runs import InvalidPlanError, PlannedRun, WorkerContext, WorkerResult
 from splitbrain.harness.clients.programs import UnsupportedWorkloadError, WrongClientError
-from splitbrain.harness.environments.simulation.compare import compare
+from splitbrain.harness.environments.simulation.compare import describe_difference
 from splitbrain.harness.health.log_pattern import LOG_PATTERN
 from splitbrain.harness.health.recovery import NO_RECOVERY, NOT_BACK
 from splitbrain.harness.runs.finished import FinishedRun
@@ -476,9 +476,9 @@ def _describe_difference(first: FinishedRun, context: WorkerContext) -> str:
     third = context.repeat(first, "everything").recording
     fourth = context.repeat(first, "everything").recording
     if third is not None and fourth is not None:
-        difference = compare(third, fourth)
-        if difference is not None:
-            return "; ".join(line.strip() for line in str(difference).splitlines()[:3])
+        difference = describe_difference(third, fourth)
+        if difference:
+            return difference
     return "the histories are equal as far as both go, but what happened on the loop differs"
 
 

@@ -60,7 +60,7 @@ NEED_LOOP_DISKS: Final = (POWER_OFF, "disk full", "disk read-only", "disk slow",
 
 
 def find_unsupported_faults(options: Mapping[str, Any], system: Deployment | None = None) -> dict[str, str]:
-    """Return what `Environment.find_unavailable` does; with a `system`, also for faults that cannot affect that system."""
+    """Implement `Environment.find_unavailable`; with a `system`, also for faults that cannot affect that system."""
     reasons = {"freezes": "the engine stops processes, not a whole machine; use pause"}
     if reason := why_no_loop_disks(options):
         reasons |= dict.fromkeys(NEED_LOOP_DISKS, reason)

@@ -29,11 +29,7 @@ class DockerClocks:
         await self._control.on_nodes(self._control.nodes, lambda node: self._set(node, "monotonic", 1))
 
     async def offset_ns(self, node: str) -> int:
-        return await self._read_offset(node, "wall")
-
-    async def monotonic_offset_ns(self, node: str) -> int:
-        """The node's monotonic clock minus the kernel's. Tests use it to see which clocks a fault moved."""
-        return await self._read_offset(node, "monotonic")
+        return int(await self._control.check(node, [*CLOCKS, "show", "wall"], repeatable=True))
 
     async def set_offset_ns(self, node: str, offset_ns: int) -> None:
         await self._set(node, "offset", offset_ns)
@@ -43,9 +39,6 @@ class DockerClocks:
 
     async def freeze_clock(self, node: str, on: bool) -> None:
         await self._set(node, "freeze", int(on))
-
-    async def _read_offset(self, node: str, clock: str) -> int:
-        return int(await self._control.check(node, [*CLOCKS, "show", clock], repeatable=True))
 
     async def _set(self, node: str, what: str, value: int) -> None:
         await self._control.check(node, [*CLOCKS, what, str(value)])

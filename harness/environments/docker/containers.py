@@ -320,7 +320,7 @@ def read_file(client: DockerClient, container: str, path: str) -> bytes:
     return b""
 
 
-def read_archive(client: DockerClient, container: str, path: str, max_bytes: int = ARCHIVE_BYTES_MAX) -> IO[bytes]:
+def read_archive(client: DockerClient, container: str, path: str) -> IO[bytes]:
     """Download a file or directory as a tar. A large one is spooled to disk.
 
     Args:
@@ -329,15 +329,15 @@ def read_archive(client: DockerClient, container: str, path: str, max_bytes: int
 
     Raises:
         docker.errors.NotFound: The path does not exist.
-        InfrastructureError: The archive is larger than `max_bytes`.
+        InfrastructureError: The archive is larger than `ARCHIVE_BYTES_MAX`.
     """
     stream, _ = client.api.get_archive(container, path)
     archive = tempfile.SpooledTemporaryFile(max_size=MEBIBYTE)  # noqa: SIM115 (handed on to the caller)
     try:
         for chunk in stream:
             archive.write(chunk)
-            if archive.tell() > max_bytes:
-                raise InfrastructureError(f"{path} has more than {max_bytes // MEBIBYTE} MiB.")
+            if archive.tell() > ARCHIVE_BYTES_MAX:
+                raise InfrastructureError(f"{path} has more than {ARCHIVE_BYTES_MAX // MEBIBYTE} MiB.")
     except BaseException:
         archive.close()
         raise

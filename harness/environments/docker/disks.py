@@ -58,11 +58,6 @@ class DockerDisks(TracedDisks):
         self._nodes = nodes
         self._threads = threads
 
-    def failure_types(self) -> frozenset[str]:
-        if self._volumes:
-            return TRACED_FAULTS.union(LOOP_DISK_FAULTS)
-        return TRACED_FAULTS
-
     async def break_disk(self, node: str, kind: str, nth: int = 1) -> str:
         if kind not in LOOP_DISK_FAULTS or not self._volumes:
             return await super().break_disk(node, kind, nth)

@@ -72,11 +72,8 @@ class TracedDisks(ABC):
         volume = await self._kill_for_power_loss(node)
         return await self._run_blocking(lambda: volume.lose_power_tearing(seed))
 
-    def failure_types(self) -> frozenset[str]:
-        return self.traced_faults
-
     async def break_disk(self, node: str, kind: str, nth: int = 1) -> str:
-        if kind not in self.failure_types():
+        if kind not in self.traced_faults:
             raise InfrastructureError(f"{node}: its disk cannot be made {kind} here.")
         if node in self._active_faults:
             await self.repair_disk(node)

@@ -149,9 +149,6 @@ class SimDisks:
     async def power_off(self, node: str) -> int:
         return await self._nodes[node].power_off()
 
-    def failure_types(self) -> frozenset[str]:
-        return DISK_FAULTS
-
     async def break_disk(self, node: str, kind: str, nth: int = 1) -> str:
         """Replaces any earlier fault on this disk."""
         if kind not in DISK_FAULTS:
@@ -225,11 +222,6 @@ class SimClocks:
         event = "frozen" if on else "goes on"
         self._note(node, event)
         self._nodes[node].clock.freeze(on)
-
-    async def monotonic_offset_ns(self, node: str) -> int:
-        """The monotonic clock's natural drift so far. Tests use it to show that faults leave this clock alone."""
-        host = self._nodes[node]
-        return host.monotonic.now_ns() - host.loop.virtual_ns
 
     def _note(self, node: str, what: str) -> None:
         self._nodes[node].loop.note("clock", node, what)

@@ -28,11 +28,10 @@ class Trace:
         numbers: The signed 64-bit numbers that are not hashed yet. Hot code appends to it directly.
     """
 
-    __slots__ = ("_folded", "_hash", "numbers")
+    __slots__ = ("_hash", "numbers")
 
     def __init__(self) -> None:
         self._hash = hashlib.blake2b(digest_size=16)
-        self._folded = 0
         self.numbers = array("q")
 
     def add(self, first: int, second: int) -> None:
@@ -47,13 +46,7 @@ class Trace:
     def fold(self) -> None:
         """Hash and clear the buffered numbers. Call this periodically to bound memory."""
         self._hash.update(self.numbers)
-        self._folded += len(self.numbers)
         del self.numbers[:]
-
-    @property
-    def events(self) -> int:
-        """The count of numbers added so far."""
-        return self._folded + len(self.numbers)
 
     def digest(self) -> str:
         """The digest so far, as 32 hexadecimal digits."""

@@ -33,7 +33,6 @@ class SshSettings:
 
     Attributes:
         keys: Private key files to try first.
-        agent: Whether to try the agent and the default key files.
         known_hosts: Files of host keys; empty for ~/.ssh/known_hosts.
         strict: Whether to check host keys.
         sudo: Whether to run every command with `sudo -n`.
@@ -41,7 +40,6 @@ class SshSettings:
     """
 
     keys: tuple[Path, ...] = ()
-    agent: bool = True
     known_hosts: tuple[Path, ...] = ()
     strict: bool = True
     jump: SshMachine | None = None
@@ -146,9 +144,8 @@ class MachineLogin:
     def _generate_keys(self) -> Iterator[paramiko.PKey]:
         yield from map(_load_key, self.settings.keys)
         yield from _load_usable_keys(map(Path, self.host_config.get("identityfile", ())))
-        if self.settings.agent:
-            yield from paramiko.Agent().get_keys()
-            yield from _load_usable_keys(Path.home() / ".ssh" / name for name in USUAL_KEYS)
+        yield from paramiko.Agent().get_keys()
+        yield from _load_usable_keys(Path.home() / ".ssh" / name for name in USUAL_KEYS)
 
     def _connect_to_jump_host(self, login: MachineLogin, timeout_s: float) -> paramiko.Transport:
         """Connect to the jump host, or reuse the open connection."""

@@ -35,7 +35,7 @@ async def measure_drift(cluster, loop):
     await asyncio.sleep(60)
     assert loop.time() - began == pytest.approx(60)
     assert loop.time() == loop.now_ns() / 1e9
-    return {node: await cluster.clocks.monotonic_offset_ns(node) / loop.now_ns() for node in cluster.nodes}
+    return {node: host.monotonic.now_ns() / loop.now_ns() - 1 for node, host in cluster._hosts.items()}
 
 
 def test_a_node_sleeps_by_its_own_clock():

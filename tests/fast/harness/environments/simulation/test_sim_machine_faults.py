@@ -77,10 +77,8 @@ def test_the_fault_interfaces_have_these_capabilities():
         assert isinstance(cluster.disks, BreaksDisks)
         assert isinstance(cluster.clocks, DriftsClocks)
         assert all(isinstance(cluster.processes, kind) for kind in (LimitsProcesses, StopsProcesses))
-        return cluster.disks.failure_types()
 
-    single_failures = {"write-EIO", "write-ENOSPC", "sync-EIO", "sync-ENOSPC"}
-    assert simulate(echo, test) == {"full", "read-only", "slow", "hung", "error", "lying-fsync", *single_failures}
+    simulate(echo, test)
 
 
 @pytest.mark.parametrize(
@@ -333,7 +331,7 @@ def test_a_wall_clock_runs_fast_slow_and_not_at_all_and_keeps_its_offset():
         gains_s.append(await measure_gain_s())
         kept = await clocks.offset_ns("n1") / SECOND_NS
         await clocks.set_offset_ns("n1", -3 * SECOND_NS)
-        return gains_s, kept, await clocks.offset_ns("n1"), await clocks.monotonic_offset_ns("n1")
+        return gains_s, kept, await clocks.offset_ns("n1"), cluster._hosts["n1"].monotonic.now_ns() - loop.now_ns()
 
     gains_s, kept, offset, monotonic = simulate(echo, test, world=NO_DRIFT)
     assert gains_s == pytest.approx([0, 10, -5, -10, 0], abs=0.01)

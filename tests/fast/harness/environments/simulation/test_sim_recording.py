@@ -2,13 +2,14 @@
 
 import asyncio
 import itertools
+import re
 
 import pytest
 
-from splitbrain.harness.environments.simulation.compare import compare
+from splitbrain.harness.environments.simulation.compare import describe_difference
 from splitbrain.harness.environments.simulation.environment import SimEnvironment
 from splitbrain.history.op import Op
-from splitbrain.interfaces.recording import RecordedEvent, Recording
+from splitbrain.interfaces.recording import Recording
 from tests.support.simulation import ProgramSystem, ask, echo
 
 
@@ -146,11 +147,11 @@ def play_twice(*program):
     second = SimEnvironment(1, record=True)
     play(first, *program)
     play(second, *program)
-    return compare(first.recording(), second.recording()), first.digest() == second.digest()
+    return describe_difference(first.recording(), second.recording()), first.digest() == second.digest()
 
 
 def test_equal_runs_have_no_difference():
-    assert play_twice() == (None, True)
+    assert play_twice() == ("", True)
 
 
 def leaking_program(source):
@@ -168,13 +169,10 @@ def leaking_program(source):
 def test_the_first_difference_is_found_and_described():
     source = itertools.chain([3, 3, 3, 5], itertools.repeat(3))
     difference, _ = play_twice(leaking_program(source))
-    assert difference is not None
-    assert difference.index > 10
-    assert difference.first != difference.second
-    lines = str(difference).splitlines()
-    assert lines[0] == f"At event {difference.index} the two runs diverge:"
-    assert lines[1].startswith("  first run   0.")
-    assert len(lines) == 9
+    match = re.fullmatch(r"At event (\d+) the two runs diverge: first run +(0\..*); second run +(.*)", difference)
+    index, first, second = match.groups()
+    assert int(index) > 10
+    assert first != second
 
 
 def test_a_difference_that_no_event_shows_is_found_by_the_digest():
@@ -185,7 +183,7 @@ def test_a_difference_that_no_event_shows_is_found_by_the_digest():
         machine.disk.sync("log")
         await echo(machine, addresses)
 
-    assert play_twice(program) == (None, False)
+    assert play_twice(program) == ("", False)
 
 
 def test_a_run_that_ends_early_differs_where_it_ends():
@@ -195,9 +193,6 @@ def test_a_run_that_ends_early_differs_where_it_ends():
         long.add(number, "n1", "log", f"line {number}")
     for number in range(3):
         short.add(number, "n1", "log", f"line {number}")
-    difference = compare(long, short)
-    assert difference is not None
-    assert difference.index == 3
-    assert difference.first == RecordedEvent(3, "n1", "log", "line 3", "", 0)
-    assert difference.second is None
-    assert "second run  the end" in str(difference)
+    difference = describe_difference(long, short)
+    assert difference.startswith("At event 3 ")
+    assert difference.endswith("line 3; second run  the end")

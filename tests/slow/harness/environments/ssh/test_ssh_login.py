@@ -61,7 +61,7 @@ def echo(server: Server, access: SshSettings, user: str = "root") -> str:
 def test_an_explicit_key_logs_in(server, home):
     trust_host(home, server)
     key = write_key(home / "mine", server.authorized_key)
-    assert echo(server, SshSettings(keys=(key,), agent=False)) == "in"
+    assert echo(server, SshSettings(keys=(key,))) == "in"
 
 
 def test_the_default_key_is_found(server, home):
@@ -74,27 +74,27 @@ def test_keys_are_tried_one_after_another(server, home):
     trust_host(home, server)
     wrong = write_key(home / "wrong", paramiko.ECDSAKey.generate())
     right = write_key(home / "right", server.authorized_key)
-    assert echo(server, SshSettings(keys=(wrong, right), agent=False)) == "in"
+    assert echo(server, SshSettings(keys=(wrong, right))) == "in"
 
 
 def test_a_failed_login_reports_how_many_keys_were_tried(server, home):
     trust_host(home, server)
     wrong = write_key(home / "wrong", paramiko.ECDSAKey.generate())
     with pytest.raises(RemoteError, match="none of 1 keys is accepted for root"):
-        echo(server, SshSettings(keys=(wrong,), agent=False))
+        echo(server, SshSettings(keys=(wrong,)))
 
 
 def test_a_key_with_a_passphrase_must_be_loaded_into_the_agent(server, home):
     trust_host(home, server)
     locked = write_key(home / "locked", server.authorized_key, password="secret")
     with pytest.raises(InfrastructureError, match="needs a passphrase; load it into your agent"):
-        echo(server, SshSettings(keys=(locked,), agent=False))
+        echo(server, SshSettings(keys=(locked,)))
 
 
 def test_a_host_that_is_not_known_is_rejected_with_the_command_that_adds_it(server, home):
     key = write_key(home / "mine", server.authorized_key)
     with pytest.raises(InfrastructureError, match=r"unknown SSH host key .*ssh-keyscan -p \d+ 127\.0\.0\.1"):
-        echo(server, SshSettings(keys=(key,), agent=False))
+        echo(server, SshSettings(keys=(key,)))
     assert server.received == []
 
 
@@ -103,12 +103,12 @@ def test_a_host_with_another_key_than_the_known_one_is_rejected(server, home):
     server.host_key = paramiko.ECDSAKey.generate()
     key = write_key(home / "mine", server.authorized_key)
     with pytest.raises(InfrastructureError, match="a changed SSH host key"):
-        echo(server, SshSettings(keys=(key,), agent=False))
+        echo(server, SshSettings(keys=(key,)))
 
 
 def test_an_unknown_host_is_accepted_without_strict_checking(server, home):
     key = write_key(home / "mine", server.authorized_key)
-    assert echo(server, SshSettings(keys=(key,), agent=False, strict=False)) == "in"
+    assert echo(server, SshSettings(keys=(key,), strict=False)) == "in"
 
 
 def test_the_configuration_names_host_port_user_and_key(server, home):
@@ -117,7 +117,7 @@ def test_the_configuration_names_host_port_user_and_key(server, home):
     key = write_key(home / "mine", server.authorized_key)
     config = home / ".ssh" / "config"
     config.write_text(f"Host db\n  HostName {host}\n  Port {port}\n  User root\n  IdentityFile {key}\n")
-    login = SshSettings(agent=False).login(SshMachine("db"))
+    login = SshSettings().login(SshMachine("db"))
     assert (login.address, login.user) == ((host, port), "root")
 
 

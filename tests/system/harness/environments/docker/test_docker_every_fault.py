@@ -14,6 +14,7 @@ import pytest
 
 from splitbrain.harness.environments.docker.cluster import DockerCluster
 from splitbrain.harness.environments.docker.environment import DockerEnvironment
+from splitbrain.harness.environments.linux.node_image import CLOCKS
 from splitbrain.harness.environments.server import BOOT_ID
 from splitbrain.harness.faults.catalogue import general_faults
 from splitbrain.harness.faults.schedule.scenarios import CONNECTION_KINDS
@@ -35,6 +36,10 @@ it starts (see test_faults_take_effect.py)."""
 DATA = "/var/lib/splitbrain/disk/data"
 """Where the node's own container has the server's disk."""
 SETTINGS = {**OPTIONS, "disk": "loop", "capture": True}
+
+
+async def read_monotonic_offset_ns(clocks, node: str) -> int:
+    return int(await clocks._control.check(node, [*CLOCKS, "show", "monotonic"], repeatable=True))
 
 
 @pytest.fixture(scope="module")
@@ -104,7 +109,7 @@ def test_no_clock_but_the_servers_own_moves(breakable: Up) -> None:
     offsets = {node: breakable.do(clocks.offset_ns(node)) / 1e9 for node in NODES}
     assert -3_601 < offsets["n1"] < -3_599 + time.monotonic() - set_at
     assert max(abs(offsets["n2"]), abs(offsets["n3"])) < 0.05
-    assert abs(breakable.do(clocks.monotonic_offset_ns("n1"))) < 50_000_000
+    assert abs(breakable.do(read_monotonic_offset_ns(clocks, "n1"))) < 50_000_000
     assert abs(time.time() - time.monotonic() - before) < 0.01
     elapsed_s = int(engine("exec", breakable.container("n1"), "date", "+%s")) - int(kernel)
     assert 0 <= elapsed_s < time.monotonic() - began + 1.01  # `date` rounds down
@@ -131,7 +136,7 @@ def test_monotonic_clocks_are_skewed_only_with_the_option() -> None:
             clocks = cluster.clocks
             assert isinstance(clocks, DriftsClocks)
             await clocks.set_offset_ns("n1", 50 * 10**9)
-            return [await clocks.offset_ns("n1") / 1e9, await clocks.monotonic_offset_ns("n1") / 1e9]
+            return [await clocks.offset_ns("n1") / 1e9, await read_monotonic_offset_ns(clocks, "n1") / 1e9]
 
     assert asyncio.run(scenario()) == pytest.approx([50, 50], abs=0.5)
 
