@@ -86,16 +86,11 @@ def examine_machines(options: Mapping[str, Any]) -> list[Diagnosis]:
     """The environment `ssh`: each specified machine, its current state, and the faults."""
 
     environment = SshEnvironment()
-    machines = []
     if reason := environment.explain_unusable(options):
         problem, _, remedy = reason.partition("; ")
-        machines.append(Diagnosis("ssh", "machines", available=False, detail=problem, remedy=remedy or "correct it"))
+        machines = [Diagnosis("ssh", "machines", available=False, detail=problem, remedy=remedy or "correct it")]
     else:
-        for status in inspect_machines(list_machines(options), build_ssh_settings(options)):
-            is_usable = not status.remedy
-            machines.append(
-                Diagnosis("ssh", status.name, available=is_usable, detail=status.description, remedy=status.remedy)
-            )
+        machines = inspect_machines(list_machines(options), build_ssh_settings(options))
     return [*machines, *_check_faults(environment, options)]
 
 

@@ -78,13 +78,6 @@ def find_architecture() -> str:
     return X86_64 if machine is None else machine.architecture
 
 
-def find_option_problem(options: Mapping[str, Any]) -> str | None:
-    """Why these options don't work on this machine; None if they do."""
-    if options.get("disk") == "loop" and (reason := why_no_loop_disks(options)):
-        return f"--disk loop: {reason}"
-    return None
-
-
 def why_no_loop_disks(options: Mapping[str, Any]) -> str | None:
     """Why loop disks are unavailable; None if they work."""
     if reason := why_no_host_access():

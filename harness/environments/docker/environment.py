@@ -23,7 +23,6 @@ from splitbrain.harness.environments.clock_methods import uses_faketime
 from splitbrain.harness.environments.docker.availability import (
     OPTIONS,
     find_architecture,
-    find_option_problem,
     find_unsupported_faults,
     why_no_loop_disks,
 )
@@ -83,7 +82,10 @@ class DockerEnvironment(Environment):
         enter_namespace_with_loopback()
 
     def explain_unusable(self, options: Mapping[str, Any]) -> str | None:
-        return find_option_problem(unprefix_options(options, self.name))
+        docker_options = unprefix_options(options, self.name)
+        if docker_options.get("disk") == "loop" and (reason := why_no_loop_disks(docker_options)):
+            return f"--disk loop: {reason}"
+        return None
 
     def check_options(self, system: Deployment, options: Mapping[str, Any]) -> None:
         """Raise PlanError if an image is misspelled, or the product has no such image."""

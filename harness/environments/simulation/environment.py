@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Mapping, Sequence
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from contextlib import asynccontextmanager
 from typing import Any
 
 import msgspec
@@ -106,9 +106,10 @@ class SimEnvironment(Environment):
     def digest(self) -> str:
         return "" if self._loop is None else self._loop.trace.digest()
 
-    def cluster(
+    @asynccontextmanager
+    async def cluster(
         self, system: Deployment, nodes: Sequence[str], options: Mapping[str, Any], run_id: str
-    ) -> AbstractAsyncContextManager[Cluster]:
+    ) -> AsyncIterator[Cluster]:
         """Run the system's program on simulated hosts.
 
         Raises:
@@ -119,12 +120,6 @@ class SimEnvironment(Environment):
                 f"The system {system.name!r} cannot be simulated: it has no `program` that runs on an event loop. "
                 "Choose another environment with --on."
             )
-        return self._cluster(system, nodes, options)
-
-    @asynccontextmanager
-    async def _cluster(
-        self, system: Simulated, nodes: Sequence[str], options: Mapping[str, Any]
-    ) -> AsyncIterator[Cluster]:
         loop = asyncio.get_running_loop()
         if not isinstance(loop, SimLoop) or loop is not self._loop:
             raise InfrastructureError("A simulated cluster must run on the loop from new_event_loop().")

@@ -16,7 +16,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any, Final
 
@@ -75,9 +75,10 @@ class SshEnvironment(Environment):
     def count(self, options: Mapping[str, Any]) -> int:
         return len(list_machines(options))
 
-    def cluster(
+    @asynccontextmanager
+    async def cluster(
         self, system: Deployment, nodes: Sequence[str], options: Mapping[str, Any], run_id: str
-    ) -> AbstractAsyncContextManager[Cluster]:
+    ) -> AsyncIterator[Cluster]:
         """Prepare, install and start on entry; clean every reachable machine on exit.
 
         Raises:
@@ -85,23 +86,12 @@ class SshEnvironment(Environment):
             UsageError: The list of machines or the SSH configuration is invalid.
             InfrastructureError: A machine could not be set up.
         """
-        machines = list_machines(options)
-        if len(machines) < len(nodes):
-            raise PlanError(
-                f"There are {len(machines)} machines for {len(nodes)} nodes; add machines, or lower --nodes."
-            )
-        machines_by_node = dict(zip(nodes, machines, strict=False))
-        return self._cluster(system, machines_by_node, build_ssh_settings(options), options, run_id)
+        listed = list_machines(options)
+        if len(listed) < len(nodes):
+            raise PlanError(f"There are {len(listed)} machines for {len(nodes)} nodes; add machines, or lower --nodes.")
+        machines = dict(zip(nodes, listed, strict=False))
+        settings = build_ssh_settings(options)
 
-    @asynccontextmanager
-    async def _cluster(
-        self,
-        system: Deployment,
-        machines: Mapping[str, SshMachine],
-        settings: SshSettings,
-        options: Mapping[str, Any],
-        run_id: str,
-    ) -> AsyncIterator[Cluster]:
         threads = ThreadPoolExecutor(THREADS_PER_MACHINE * len(machines), thread_name_prefix="ssh-environment")
         with threads, UndoLog(run_id, map(str, machines.values())) as undo_log:
             # This has no automatic undo: cleaning a machine would also end a run that has started there since.

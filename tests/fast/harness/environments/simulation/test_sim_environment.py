@@ -53,7 +53,7 @@ def test_a_new_loop_starts_fresh():
 
 def test_a_system_without_a_program_cannot_be_simulated():
     with pytest.raises(InfrastructureError, match=r"'product' cannot be simulated.*--on"):
-        SimEnvironment(1).cluster(Product(), ("n1",), {}, "run")
+        asyncio.run(SimEnvironment(1).cluster(Product(), ("n1",), {}, "run").__aenter__())
 
 
 def test_a_cluster_lives_on_its_environments_own_loop():
