@@ -255,14 +255,9 @@ def find_covering(names: Sequence[str], guaranteed: Collection[str]) -> str | No
         candidates.append("durability")  # followers that lag still converge, unless acknowledged writes are lost
     elif AT_LEAST_ONCE in names:
         candidates += [EXACTLY_ONCE, "linearizability"]
-    elif any(_follows_from_linearizability(name) for name in names):
+    elif any(name in OF_LINEARIZABLE_OBJECTS for name in names):
         candidates.append("linearizability")
     return next((name for name in candidates if name in guaranteed), None)
-
-
-def _follows_from_linearizability(name: str) -> bool:
-    is_of_older_runs = name == "total-queue" or name.startswith("linearizable-")
-    return name in OF_LINEARIZABLE_OBJECTS or is_of_older_runs
 
 
 def is_only_presumed(guarantee: str, violated: Sequence[str]) -> bool:
@@ -287,7 +282,7 @@ def find_tested(checked: Iterable[str], level: Level) -> tuple[set[str], set[str
             levels.update(_walk_down(level.name, ISOLATION))
             if level == STRICT:
                 guarantees.update(list_implied("linearizability"))
-        elif _follows_from_linearizability(name):
+        elif name in OF_LINEARIZABLE_OBJECTS:
             guarantees.update(list_implied(name))
             guarantees.update(list_implied("linearizability"))
         else:
