@@ -355,7 +355,6 @@ def list_fault_cells(kind: FaultKind) -> list[str]:
 
 def describe_checkers() -> Blocks:
     """Every checker with its cost and source, every model, and the names of the anomalies."""
-    listing = suites.describe_all()
     yield "# Checkers"
     yield (
         "Each workload and each model has default checkers. `--check NAMES` selects others. In the costs, n is the"
@@ -374,7 +373,7 @@ def describe_checkers() -> Blocks:
         ],
     )
     rows = []
-    for checker in listing["checkers"]:
+    for checker in map(suites.describe_checker, registry.names("checkers")):
         rows.append(
             [f"`{checker['name']}`", *(escape(checker[fact]) for fact in ("summary", "role", "cost", "source"))]
         )
@@ -384,7 +383,7 @@ def describe_checkers() -> Blocks:
     yield "A model defines the semantics of the operations. `splitbrain check --model NAME` selects it."
     yield "Where several have the same operations, see [which model to choose](histories.md#which-model-to-choose)."
     rows = []
-    for model in listing["models"]:
+    for model in suites.describe_models():
         rows.append([f"`{model['name']}`", *(escape(model[fact]) for fact in ("summary", "checkers"))])
     yield format_table(["model", "what it is", "its checkers"], rows)
 

@@ -109,11 +109,6 @@ def _describe_model(name: str, declared: Model) -> dict[str, str]:
     }
 
 
-def describe_all() -> dict[str, list[dict[str, str]]]:
-    """Return a row for every checker and every model."""
-    return {"checkers": [describe_checker(name) for name in registry.names("checkers")], "models": describe_models()}
-
-
 def can_check(checker: Checker, model: str) -> bool:
     """Whether a checker understands a model. Of a plugin's model, only the functions in its history can tell."""
     from splitbrain.checkers import models

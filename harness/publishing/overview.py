@@ -72,7 +72,7 @@ def prune(store: Path, limit: Retention, known: Path, made: Iterable[Run]) -> No
         known: The file with marks. The runs that are their evidence stay.
         made: Runs that stay in any case.
     """
-    spared = {f"{run.path.parent.name}/{run.run_id}" for run in made}
+    spared = {run.name_in_store for run in made}
     try:
         for sentence in pruning.prune(store, limit, read_known_findings(known), spared):
             sys.stderr.write(f"{sentence}\n")

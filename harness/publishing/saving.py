@@ -68,12 +68,11 @@ def begin_run(test: Test, store: Path) -> Path:
     return run.path
 
 
-def save_run(finished: FinishedRun, store: Path, *, nightly: str = "", index: bool = True) -> SavedRun:
+def save_run(finished: FinishedRun, store: Path, *, index: bool = True) -> SavedRun:
     """Write the verdict, reports and record of a run. After a write error, warn and still return the verdict.
 
     Args:
         finished: A run in a directory from `begin_run`, or in a scratch directory that still exists.
-        nightly: The date of the batch that the run belongs to.
         index: Whether to add the record to the store's index. A campaign does that itself, in one process.
 
     Returns:
@@ -95,7 +94,7 @@ def save_run(finished: FinishedRun, store: Path, *, nightly: str = "", index: bo
     result, counterexample = write_result(run, finished.result)
     run.log("end")
     run.pack_history()
-    record = records.make_record(run, finished.plan, result, counterexample, nightly=nightly)
+    record = records.make_record(run, finished.plan, result, counterexample)
     if index:
         records.add_to_index(run, [record])
     failure = ""

@@ -33,9 +33,9 @@ from splitbrain.generator.context import ThreadContext
 from splitbrain.generator.lift import apply_event, next_op
 from splitbrain.generator.protocol import BUSY, Generator, Pending
 from splitbrain.harness.runs.interpreter.timeouts import Timeouts
-from splitbrain.harness.runs.interpreter.worker import ClientInvoker, Invoker, NemesisInvoker, OpenClient, Worker
+from splitbrain.harness.runs.interpreter.worker import ClientInvoker, NemesisInvoker, OpenClient, Worker
 from splitbrain.history.op import NEMESIS, Op
-from splitbrain.interfaces.protocols import Nemesis
+from splitbrain.interfaces.protocols import Client, Nemesis
 from splitbrain.randomness.streams import Random
 
 POLL_NS: Final = 1_000_000
@@ -323,7 +323,7 @@ class Interpreter:
         return worker is not None and worker.op is op
 
     def _start_worker(self, thread: int | str) -> Worker:
-        invoker: Invoker
+        invoker: Client
         if isinstance(thread, int):
             invoker = ClientInvoker(thread, self._open_client)
         else:

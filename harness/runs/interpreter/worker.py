@@ -36,16 +36,6 @@ class Supervisor(Protocol):
         """Note for the log that a client misbehaved."""
 
 
-class Invoker(Protocol):
-    """Runs a worker's operations on a client or on the nemesis."""
-
-    async def invoke(self, op: Op) -> Op:
-        """Run an operation and return its completion."""
-
-    async def close(self) -> None:
-        """Release all resources."""
-
-
 class Worker:
     """One logical thread of a run.
 
@@ -57,7 +47,7 @@ class Worker:
     __slots__ = ("_inbox", "_invoker", "_loop", "_supervisor", "abandoned", "op", "task", "thread")
 
     def __init__(
-        self, thread: int | str, invoker: Invoker, supervisor: Supervisor, loop: asyncio.AbstractEventLoop
+        self, thread: int | str, invoker: Client, supervisor: Supervisor, loop: asyncio.AbstractEventLoop
     ) -> None:
         self.thread = thread
         self.op: Op | None = None

@@ -205,16 +205,14 @@ def list_models_without_synonyms():
 
 
 def test_every_checker_and_model_has_a_bound_and_a_source():
-    rows = suites.describe_all()
-    assert {row["name"] for row in rows["models"]} == {*list_models_without_synonyms()}
-    for row in [*rows["checkers"], *rows["models"]]:
+    assert {row["name"] for row in suites.describe_models()} == {*list_models_without_synonyms()}
+    for row in [*map(suites.describe_checker, registry.names("checkers")), *suites.describe_models()]:
         assert row["cost"], row["name"]
         assert row["source"], row["name"]
 
 
 def test_every_checker_and_model_has_its_own_description():
-    rows = suites.describe_all()
-    for row in [*rows["checkers"], *rows["models"]]:
+    for row in [*map(suites.describe_checker, registry.names("checkers")), *suites.describe_models()]:
         summary = row["summary"]
         assert len(summary.split()) > 2, row["name"]
         assert summary.removesuffix(".") != row["name"], row["name"]
