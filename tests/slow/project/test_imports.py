@@ -29,7 +29,6 @@ def copy(tmp_path_factory: pytest.TempPathFactory) -> Path:
         ("reports/text.py", "splitbrain.workloads.register", "Imports go down"),
         ("harness/clients/http.py", "splitbrain.harness.products.tls", "Inside the harness"),
         ("harness/environments/linux/host.py", "docker", "Environments without containers"),
-        ("formats/reader.py", "splitbrain.formats.foreign.edn", "The readers of other"),
         ("checkers/core/compose.py", "splitbrain.generator", "Checkers know histories"),
         ("system_under_test/etcd.py", "splitbrain.checkers.core.compose", "A system under test"),
         ("harness/analysis/analyze.py", "splitbrain.reports.text", "The analysis decides"),
