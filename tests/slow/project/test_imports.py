@@ -37,7 +37,7 @@ def copy(tmp_path_factory: pytest.TempPathFactory) -> Path:
         ("checkers/certificates/sessions.py", "numpy", "A verifier"),
         ("history/op.py", "redis", "Only the systems under test"),
         ("reports/text.py", "harness.runs", "Modules are imported as"),
-        ("history/op.py", "splitbrain.formats.reader", "Imports form no cycle"),
+        ("history/op.py", "splitbrain.history.history", "Imports form no cycle"),
     ],
 )
 def test_a_forbidden_import_is_caught_even_in_a_function(copy: Path, module: str, imported: str, contract: str) -> None:
