@@ -10,10 +10,12 @@ import argparse
 import tempfile
 from pathlib import Path
 
+from _bug_cases import CASES, SETTINGS
+
 from splitbrain.harness.campaigns.executors import open_workers
 from splitbrain.harness.campaigns.hunt.campaign import Hunt, HuntOptions
 from splitbrain.harness.campaigns.runner import run_campaign
-from splitbrain.system_under_test.leader_follower.bugs import BUGS, SETTINGS
+from splitbrain.system_under_test.leader_follower.bugs import BUGS
 
 RUNS = 300
 PLAN = {
@@ -39,7 +41,7 @@ def run_hunt(fields, runs, jobs):
 def hunt_seeded_bugs(names, runs, jobs):
     """Print a line for each bug. The hunt gets the workload, the options and the fault types of its setting."""
     for name in names or BUGS:
-        setting = SETTINGS[BUGS[name].setting].as_fields(name, seed=1)
+        setting = SETTINGS[CASES[name].setting].as_fields(name, seed=1)
         fields = {field: value for field, value in setting.items() if field not in AIMING_FIELDS}
         report = run_hunt(fields, runs, jobs)
         outcome = f"not in {report.runs} runs"

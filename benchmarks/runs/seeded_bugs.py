@@ -14,6 +14,8 @@ from collections import Counter
 from dataclasses import dataclass
 from math import inf
 
+from _bug_cases import CASES, SETTINGS
+
 from splitbrain.base.workers import open_pool
 from splitbrain.harness.campaigns.executors import count_cores
 from splitbrain.harness.campaigns.shrinking import SIMULATED_LIMIT_S
@@ -22,7 +24,7 @@ from splitbrain.harness.runs.execute import execute_in_scratch
 from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.harness.shrink.trials import shrink_here
 from splitbrain.reports.intervals import median_interval
-from splitbrain.system_under_test.leader_follower.bugs import BUGS, SETTINGS
+from splitbrain.system_under_test.leader_follower.bugs import BUGS
 from splitbrain.verdicts.verdict import FAILED, flatten_verdicts
 
 RUNS_MAX = 60
@@ -48,7 +50,7 @@ def run_setting(setting, bug, seed):
 def find_first_failure(bug, first_seed):
     """Return the first run that shows a violation; None if none of `RUNS_MAX` does."""
     for seed in range(first_seed, first_seed + RUNS_MAX):
-        finished = run_setting(BUGS[bug].setting, bug, seed)
+        finished = run_setting(CASES[bug].setting, bug, seed)
         if finished.result.outcome == "violation":
             return finished
     return None
@@ -102,22 +104,22 @@ def measure_searches(names, searches_each, pool):
     print_heading("bug", "mistake", "seen in", "workload", "found by", "seeds to find it", "operations of the witness")
     missed = []
     for name in names:
-        bug = BUGS[name]
+        case = CASES[name]
         searches = [future.result() for future in futures[name]]
         checkers = Counter(checker for search in searches for checker in search.checkers)
         if not checkers:
             missed.append(name)
         found_by = ", ".join(checker for checker, _ in checkers.most_common()) or "NOT FOUND"
         witness = min(search.witness_operations for search in searches)
-        workload = SETTINGS[bug.setting].workload
-        print_row(f"`{name}`", bug.safeguard, bug.seen_in, workload, found_by, describe_seeds(searches), witness)
+        workload = SETTINGS[case.setting].workload
+        print_row(f"`{name}`", BUGS[name], case.seen_in, workload, found_by, describe_seeds(searches), witness)
     print(f"\n{len(names) - len(missed)} of {len(names)} seeded bugs found.\n")
     return not missed
 
 
 def measure_false_alarms(names, runs, pool):
     """Run the correct store in the settings of these bugs, in turn. Return False on a violation or a failed run."""
-    settings = list(dict.fromkeys(BUGS[name].setting for name in names))
+    settings = list(dict.fromkeys(CASES[name].setting for name in names))
     futures = []
     for number in range(runs):
         earlier_runs, position = divmod(number, len(settings))

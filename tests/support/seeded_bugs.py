@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from benchmarks.runs._bug_cases import SETTINGS
 from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.plan import Plan
-from splitbrain.system_under_test.leader_follower.bugs import SETTINGS
 
 
 def build_plan(setting: str, bug: str, seed: int) -> Plan:

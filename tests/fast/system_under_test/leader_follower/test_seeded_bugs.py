@@ -6,9 +6,10 @@ from pathlib import Path
 import pytest
 
 import splitbrain.system_under_test.leader_follower as store
+from benchmarks.runs._bug_cases import CASES, SETTINGS
 from splitbrain.base import registry
 from splitbrain.harness.planning.repeat_command import repeat_command
-from splitbrain.system_under_test.leader_follower.bugs import BUGS, SETTINGS
+from splitbrain.system_under_test.leader_follower.bugs import BUGS
 from splitbrain.system_under_test.leader_follower.configuration import Configuration
 from splitbrain.system_under_test.leader_follower.system import SYSTEM
 from tests.support.seeded_bugs import build_plan
@@ -26,14 +27,15 @@ def test_the_registry_lists_exactly_the_bugs_in_the_source():
 
 def test_there_are_at_least_25_bugs_and_each_cites_a_real_system():
     assert len(BUGS) >= 25
-    for bug in BUGS.values():
-        assert re.fullmatch(r"[A-Z].*\.", bug.safeguard), bug.name
-        assert re.fullmatch(r"[^:]+: .+ \(.+\)|[^:]+: .+", bug.seen_in), bug.name
-        assert bug.setting in SETTINGS, bug.name
+    assert CASES.keys() == BUGS.keys()
+    for name, case in CASES.items():
+        assert re.fullmatch(r"[A-Z].*\.", BUGS[name]), name
+        assert re.fullmatch(r"[^:]+: .+ \(.+\)|[^:]+: .+", case.seen_in), name
+        assert case.setting in SETTINGS, name
 
 
 def test_no_setting_is_left_without_a_bug():
-    assert {bug.setting for bug in BUGS.values()} == set(SETTINGS)
+    assert {case.setting for case in CASES.values()} == set(SETTINGS)
 
 
 def test_no_bug_is_active_unless_it_is_named():

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from benchmarks.runs._bug_cases import CASES, BugSetting
 from splitbrain.archive.store import Run
 from splitbrain.harness.cli import main
 from splitbrain.harness.publishing.saving import write_result
@@ -16,7 +17,6 @@ from splitbrain.harness.runs.cpu_limit import choose_limit_s
 from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.plan import Plan
-from splitbrain.system_under_test.leader_follower.bugs import BUGS, BugSetting
 from tests.support.counterexample_facts import find_false_claims
 from tests.support.seeded_bugs import build_plan
 
@@ -45,9 +45,9 @@ def weak_plans(seeds: range) -> Iterator[tuple[str, Plan]]:
 
 
 def seeded_plans(seeds: range) -> Iterator[tuple[str, Plan]]:
-    for name, bug in BUGS.items():
+    for name, case in CASES.items():
         for seed in seeds:
-            yield f"{name}, seed {seed}", build_plan(bug.setting, name, seed)
+            yield f"{name}, seed {seed}", build_plan(case.setting, name, seed)
 
 
 def check_counterexample(plan: Plan, directory: Path) -> tuple[Any, list[str]]:
@@ -85,7 +85,7 @@ def test_a_counterexample_reaches_to_the_operation_that_shows_the_bug(
     bug: str, seed: int, steps: tuple[str, ...], tmp_path: Path
 ) -> None:
     """After a write without a response, that is a read of its value."""
-    plan = build_plan(BUGS[bug].setting, bug, seed)
+    plan = build_plan(CASES[bug].setting, bug, seed)
     assert check_counterexample(plan, tmp_path / "run") == ("violation", [])
     counterexample = (tmp_path / "run" / "counterexample.json").read_text(encoding="utf-8")
     assert [step for step in steps if step not in counterexample] == []

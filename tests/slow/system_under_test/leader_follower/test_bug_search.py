@@ -10,10 +10,11 @@ import sys
 import msgspec
 import pytest
 
+from benchmarks.runs._bug_cases import CASES, SETTINGS
 from splitbrain import run_plan
 from splitbrain.harness.runs.execute import execute_in_scratch
 from splitbrain.harness.runs.preparation import prepare_test
-from splitbrain.system_under_test.leader_follower.bugs import BUGS, SETTINGS
+from splitbrain.system_under_test.leader_follower.bugs import BUGS
 from splitbrain.verdicts.verdict import flatten_verdicts
 from tests.support import ROOT
 from tests.support.seeded_bugs import build_plan
@@ -38,7 +39,7 @@ QUICK = {
 def search(bug, limit):
     """The result of the first run that shows a violation, from seed 1 on; None if none does."""
     for seed in range(1, limit + 1):
-        result = execute_in_scratch(prepare_test(build_plan(BUGS[bug].setting, bug, seed))).result
+        result = execute_in_scratch(prepare_test(build_plan(CASES[bug].setting, bug, seed))).result
         if result.outcome == "violation":
             return result
     return None
@@ -52,7 +53,7 @@ def run_correct(setting, seed):
 @pytest.mark.parametrize("bug", QUICK)
 def test_a_seeded_bug_is_found_by_the_expected_checker(bug):
     result = search(bug, 10)
-    assert result is not None, BUGS[bug].safeguard
+    assert result is not None, BUGS[bug]
     checkers = {verdict.checker for verdict in flatten_verdicts(result.verdicts) if verdict.answer == "invalid"}
     assert QUICK[bug] in checkers
     assert f"--bug {bug}" in result.repeat
@@ -88,7 +89,7 @@ def test_the_benchmark_says_what_it_found():
 @pytest.mark.torture
 @pytest.mark.parametrize("bug", BUGS)
 def test_every_seeded_bug_is_found(bug):
-    assert search(bug, 100) is not None, BUGS[bug].safeguard
+    assert search(bug, 100) is not None, BUGS[bug]
 
 
 @many(least=2)
