@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from math import inf
 
 from _bug_cases import CASES, SETTINGS
+from _intervals import median_interval
 
 from splitbrain.base.workers import open_pool
 from splitbrain.harness.campaigns.executors import count_cores
@@ -23,7 +24,6 @@ from splitbrain.harness.campaigns.statistics import describe_rate
 from splitbrain.harness.runs.execute import execute_in_scratch
 from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.harness.shrink.trials import shrink_here
-from splitbrain.reports.intervals import median_interval
 from splitbrain.system_under_test.leader_follower.bugs import BUGS
 from splitbrain.verdicts.verdict import FAILED, flatten_verdicts
 

@@ -7,14 +7,14 @@ the exact ones of Clopper and Pearson (Biometrika, 1934).
 0.00299
 >>> tuple(round(bound, 4) for bound in compute_interval(3, 100))
 (0.0062, 0.0852)
+>>> format_upper_bound(0.00014977)
+'0.015%'
 """
 
 from __future__ import annotations
 
 import math
 from collections.abc import Callable
-
-from splitbrain.reports.intervals import format_upper_bound
 
 ALPHA = 1 - 0.95
 """The probability that a bound is wrong."""
@@ -39,6 +39,17 @@ def compute_interval(failures: int, runs: int) -> tuple[float, float]:
         # The rate at which this many failures or fewer have that probability.
         high = _find_root(lambda rate: _binomial_cdf(failures, runs, rate) - tail)
     return low, high
+
+
+def format_upper_bound(bound: float) -> str:
+    """Format an upper bound as a percentage with two significant digits, rounded up so that it still holds."""
+    if bound <= 0:
+        return "0%"
+    percent = bound * 100
+    places = max(0, 1 - math.floor(math.log10(percent)))
+    # Without `round`, an error in the last bit would be rounded up too.
+    digits = math.ceil(round(percent * 10**places, 9))
+    return f"{digits / 10**places:.{places}f}%"
 
 
 def describe_rate(failures: int, decided: int) -> str:

@@ -4,7 +4,7 @@ from math import inf
 
 import pytest
 
-from splitbrain.reports.intervals import median_interval
+from benchmarks.runs._intervals import median_interval
 
 
 def test_the_median_of_thirty_lies_between_the_tenth_and_the_twenty_first():

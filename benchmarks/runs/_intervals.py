@@ -2,8 +2,6 @@
 
 >>> median_interval([1, 1, 2, 3, 9])
 Median(middle=2, low=1, high=9)
->>> format_upper_bound(0.00014977)
-'0.015%'
 
 The interval lies between two order statistics, and holds for any distribution (Conover, Practical Nonparametric
 Statistics, 3.2). If the sample is too small for the confidence, it is the whole range. A sample may contain infinity,
@@ -13,18 +11,8 @@ for searches that gave up.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from math import ceil, comb, floor, log10
+from math import comb
 from typing import NamedTuple
-
-
-def format_upper_bound(bound: float) -> str:
-    """Format an upper bound as a percentage with two significant digits, rounded up so that it still holds."""
-    if bound <= 0:
-        return "0%"
-    percent = bound * 100
-    places = max(0, 1 - floor(log10(percent)))
-    digits = ceil(round(percent * 10**places, 9))  # without `round`, an error in the last bit would be rounded up too
-    return f"{digits / 10**places:.{places}f}%"
 
 
 class Median(NamedTuple):
