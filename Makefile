@@ -127,8 +127,8 @@ docs: develop ## build the site into build/site; a broken link is an error
 
 reference: setup ## generate the reference pages and schemas from the code
 	$(BIN)/python docs/reference/make.py
-	$(BIN)/python -m splitbrain.reports.ci.schema verdict > docs/reference/verdict.schema.json
-	$(BIN)/python -m splitbrain.reports.ci.schema counterexample > docs/reference/counterexample.schema.json
+	$(BIN)/python docs/reference/schemas.py verdict > docs/reference/verdict.schema.json
+	$(BIN)/python docs/reference/schemas.py counterexample > docs/reference/counterexample.schema.json
 
 pictures: develop ## take the screenshots of the README and the tutorial from real runs (ONLY=demo); needs Chromium
 	PATH="$(CURDIR)/$(BIN):$$PATH" $(BIN)/python docs/images/make.py "$(ONLY)"

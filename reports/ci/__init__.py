@@ -1,1 +1,1 @@
-"""Reports for CI servers: JUnit XML, Markdown, and the JSON Schemas of our own files."""
+"""Reports for CI servers: JUnit XML and Markdown."""

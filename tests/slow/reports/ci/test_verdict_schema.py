@@ -1,4 +1,4 @@
-"""The schemas in docs/ match the types. `python -m splitbrain.reports.ci.schema` regenerates them."""
+"""The schemas in docs/ match the types. `python docs/reference/schemas.py` regenerates them."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from splitbrain.reports.ci.schema import counterexample_schema, schema_text, verdict_schema
+from docs.reference.schemas import counterexample_schema, schema_text, verdict_schema
 from tests.support import ROOT
 
 DOCS = ROOT / "docs" / "reference"
@@ -18,7 +18,7 @@ SCHEMAS = {"verdict": verdict_schema, "counterexample": counterexample_schema}
 def test_the_file_in_docs_is_up_to_date(name: str) -> None:
     file = DOCS / f"{name}.schema.json"
     assert file.read_text(encoding="utf-8") == schema_text(SCHEMAS[name]()), (
-        f"run: python -m splitbrain.reports.ci.schema {name}"
+        f"run: python docs/reference/schemas.py {name}"
     )
 
 
@@ -36,6 +36,6 @@ def test_every_field_has_a_description(name: str) -> None:
 
 
 def test_the_module_prints_a_schema() -> None:
-    argv = [sys.executable, "-m", "splitbrain.reports.ci.schema", "counterexample"]
+    argv = [sys.executable, DOCS / "schemas.py", "counterexample"]
     process = subprocess.run(argv, capture_output=True, text=True, timeout=300, check=True)
     assert process.stdout == schema_text(counterexample_schema())

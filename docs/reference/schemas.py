@@ -1,7 +1,7 @@
 """Derives the JSON Schemas of verdict.json and counterexample.json from the types that write them.
 
-    python -m splitbrain.reports.ci.schema > docs/reference/verdict.schema.json
-    python -m splitbrain.reports.ci.schema counterexample > docs/reference/counterexample.schema.json
+    python docs/reference/schemas.py > docs/reference/verdict.schema.json
+    python docs/reference/schemas.py counterexample > docs/reference/counterexample.schema.json
 
 A unit test compares the files with what this makes, and real results with the files.
 """
