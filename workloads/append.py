@@ -6,7 +6,7 @@ are missing, repeated, reordered or were never appended.
 
 from __future__ import annotations
 
-from splitbrain.checkers.datatypes import AppendOnly
+from splitbrain.checkers.datatypes.grow_only import AppendOnly
 from splitbrain.generator import Generator
 from splitbrain.interfaces.protocols import Option
 from splitbrain.plan import Plan

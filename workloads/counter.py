@@ -7,7 +7,7 @@ not recognize a retry.
 
 from __future__ import annotations
 
-from splitbrain.checkers.datatypes import LinearizableCounter
+from splitbrain.checkers.datatypes.counter import LinearizableCounter
 from splitbrain.interfaces.protocols import Option
 from splitbrain.workloads import messages
 from splitbrain.workloads.objects import ObjectWorkload, object_options

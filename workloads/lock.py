@@ -14,7 +14,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from splitbrain.checkers.core.protocol import Checker
-from splitbrain.checkers.datatypes import FencedLock
+from splitbrain.checkers.datatypes.fenced_lock import FencedLock
 from splitbrain.generator import BUSY, Context, Generator, Pending
 from splitbrain.history import Header
 from splitbrain.history.op import NEMESIS, Op

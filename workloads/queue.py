@@ -13,8 +13,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from splitbrain.checkers.core.advisory import Advisory
-from splitbrain.checkers.datatypes import ExactlyOnce
-from splitbrain.checkers.datatypes.total_queue import DRAINED_AFTER_NS
+from splitbrain.checkers.datatypes.total_queue import DRAINED_AFTER_NS, ExactlyOnce
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.generator import BUSY, Context, Generator, Pending, phases
 from splitbrain.history.op import Op, encode_canonical

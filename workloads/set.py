@@ -6,7 +6,7 @@ the next one was read stale; one that stays away is lost.
 
 from __future__ import annotations
 
-from splitbrain.checkers.datatypes import SetFull
+from splitbrain.checkers.datatypes.grow_only import SetFull
 from splitbrain.interfaces.protocols import Option
 from splitbrain.workloads import messages
 from splitbrain.workloads.data import VALUE_BYTES

@@ -17,7 +17,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from splitbrain.checkers.core.protocol import Checker
-from splitbrain.checkers.transactions import Transactions
+from splitbrain.checkers.transactions.checker import Transactions
 from splitbrain.generator import BUSY, Context, Generator, Pending
 from splitbrain.history import Header
 from splitbrain.history.op import NEMESIS, Op

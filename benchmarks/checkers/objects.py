@@ -30,7 +30,10 @@ import sessions
 
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.core.recheck import verify
-from splitbrain.checkers.datatypes import ExactlyOnce, FencedLock, LinearizableCounter, SetFull
+from splitbrain.checkers.datatypes.counter import LinearizableCounter
+from splitbrain.checkers.datatypes.fenced_lock import FencedLock
+from splitbrain.checkers.datatypes.grow_only import SetFull
+from splitbrain.checkers.datatypes.total_queue import ExactlyOnce
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.staleness import Staleness
 from splitbrain.formats.reader import read_history

@@ -22,7 +22,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.checkers.transactions import Transactions
+from splitbrain.checkers.transactions.checker import Transactions
 from splitbrain.checkers.transactions.column_reader import read_transactions
 from splitbrain.formats.reader import read_history
 from splitbrain.randomness.streams import Random, Streams

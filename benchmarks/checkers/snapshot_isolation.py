@@ -24,7 +24,7 @@ from transactions import CLIENTS, ListStore, generate_events, write_history
 
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.core.recheck import verify
-from splitbrain.checkers.transactions import Transactions
+from splitbrain.checkers.transactions.checker import Transactions
 from splitbrain.checkers.transactions.column_reader import read_transactions
 from splitbrain.formats.reader import read_history
 

@@ -70,7 +70,7 @@ def _choose_queue_checkers(header: Header, _: Collection[str]) -> list[Checker]:
     """Built-in workloads drain their queues, which reveals losses. Other histories are only checked for order."""
     checkers = [create_linearizability(header)]
     if header.workload:
-        checkers.append(create_checker("datatypes:ExactlyOnce"))
+        checkers.append(create_checker("datatypes.total_queue:ExactlyOnce"))
     return checkers
 
 
@@ -95,7 +95,7 @@ STACK: Final = _declare_sequence(
 TOTAL_QUEUE: Final = Model(
     name="total-queue",
     fs=("enqueue", "dequeue", "drain"),
-    checkers=import_checkers("datatypes:AtLeastOnce"),
+    checkers=import_checkers("datatypes.total_queue:AtLeastOnce"),
     summary="at-least-once delivery, in any order: enqueue, dequeue, drain (a list)",
     begins_empty=True,
     has_stateless_processes=True,
@@ -116,7 +116,7 @@ def _step_set(present: bool, call: Call) -> Any:
 def _choose_set_checkers(header: Header, functions: Collection[str]) -> list[Checker]:
     """A grow-only set that is read as a whole is checked as a `set-full`."""
     if set(functions) <= {"add", "read"}:
-        return [create_checker("datatypes:SetFull")]
+        return [create_checker("datatypes.grow_only:SetFull")]
     return [create_linearizability(header)]
 
 
@@ -188,7 +188,7 @@ SET_FULL: Final = Model(
     is_read_only=lambda call: call.f == "read" or parse_reported_change(call.argument, call.result) is False,
     canonicalize=_canonicalize_sets,
     fast_rule=import_rule("datatypes.grow_only:decide_set"),
-    checkers=import_checkers("datatypes:SetFull"),
+    checkers=import_checkers("datatypes.grow_only:SetFull"),
     summary="a grow-only set; every read must be complete: add, read",
     synonyms=("grow-set",),
     has_stateless_processes=True,
@@ -241,7 +241,7 @@ LIST: Final = Model(
     is_read_only=lambda call: call.f == "read",
     canonicalize=_canonicalize_logs,
     fast_rule=import_rule("datatypes.grow_only:decide_list"),
-    checkers=import_checkers("datatypes:AppendOnly"),
+    checkers=import_checkers("datatypes.grow_only:AppendOnly"),
     summary="an append-only list, read as a whole: append, read",
     synonyms=("log",),
     has_stateless_processes=True,
@@ -276,7 +276,7 @@ def _choose_counter_checkers(header: Header, functions: Collection[str]) -> list
     """The checker `counter` is specific to increments."""
     if "add" in functions:
         return [create_linearizability(header)]
-    return [create_checker("datatypes:LinearizableCounter")]
+    return [create_checker("datatypes.counter:LinearizableCounter")]
 
 
 COUNTER: Final = Model(

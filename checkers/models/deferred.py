@@ -1,7 +1,7 @@
 """Lets the built-in models refer to their rules and checkers without importing them.
 
     fast_rule=import_rule("datatypes.queue:decide")
-    checkers=import_checkers("datatypes:ExactlyOnce")
+    checkers=import_checkers("datatypes.total_queue:ExactlyOnce")
 
 A check of a small file spends most of its time on imports, and needs one checker of thirty. A verifier reads these
 declarations too, and must share no code with the rules. A plugin needs none of this, and refers to its functions

@@ -98,7 +98,7 @@ LOCK: Final = Model(
     is_read_only=lambda call: call.status == FAIL,
     interpret=_interpret_lock_failure,
     describe_state=_describe_lock,
-    checkers=import_checkers("datatypes:FencedLock"),
+    checkers=import_checkers("datatypes.fenced_lock:FencedLock"),
     summary="a lock whose fencing tokens must increase: acquire (returns the token), release (takes the token)",
     synonyms=("fenced-lock",),
 )

@@ -10,7 +10,7 @@ from splitbrain.checkers.models.deferred import import_checkers
 TRANSACTIONS: Final = Model(
     name="transactions",
     fs=("txn", "read", "write", "append"),
-    checkers=import_checkers("transactions:Transactions"),
+    checkers=import_checkers("transactions.checker:Transactions"),
     summary="transactions over lists or registers by key: txn, or a single read, write, append",
     synonyms=("list-append", "rw-register"),
     is_transactional=True,

@@ -14,14 +14,3 @@ Start at `checker`. The other modules are, by stage:
 `bank`, `comments` and `long_fork` each check one invariant of a special workload. `durability` finds
 lost appends, which most levels allow.
 """
-
-from typing import TYPE_CHECKING
-
-from splitbrain.base.lazy_imports import build_lazy_getattr
-
-if TYPE_CHECKING:
-    from splitbrain.checkers.transactions.checker import Transactions
-else:
-    __getattr__ = build_lazy_getattr(__name__, {"Transactions": "checker"})
-
-__all__ = ["Transactions"]

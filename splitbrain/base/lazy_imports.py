@@ -1,11 +1,11 @@
 """Lets a package import a name only when it is used, so that one checker does not load all the others.
 
     if TYPE_CHECKING:
-        from splitbrain.checkers.datatypes.counter import LinearizableCounter
+        from splitbrain.checkers.sessions.sequential import Sequential
     else:
-        __getattr__ = build_lazy_getattr(__name__, {"LinearizableCounter": "counter"})
+        __getattr__ = build_lazy_getattr(__name__, {"Sequential": "sequential"})
 
-Then `from splitbrain.checkers.datatypes import LinearizableCounter` loads only the modules that the counter needs. This
+Then `from splitbrain.checkers.sessions import Sequential` loads only the modules that this checker needs. This
 matters because a command that checks a small file spends most of its time on imports.
 
 Limitations: a failing import raises where the name is first used.

@@ -14,7 +14,7 @@ import msgspec
 from splitbrain.archive.store import FORMAT, FORMAT_FILE, Run
 from splitbrain.checkers.core.verdict_facts import with_checker_info
 from splitbrain.checkers.linearizability import Linearizability
-from splitbrain.checkers.transactions import Transactions
+from splitbrain.checkers.transactions.checker import Transactions
 from splitbrain.harness.analysis.outcome import decide
 from splitbrain.harness.analysis.run_facts import Failure
 from splitbrain.harness.health.availability import Availability

@@ -6,9 +6,10 @@ import msgspec
 import pytest
 
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.checkers.datatypes import ExactlyOnce, SetFull
 from splitbrain.checkers.datatypes.counter import CounterBounds
 from splitbrain.checkers.datatypes.final_set import FinalSet
+from splitbrain.checkers.datatypes.grow_only import SetFull
+from splitbrain.checkers.datatypes.total_queue import ExactlyOnce
 from splitbrain.checkers.datatypes.unique_ids import UniqueIds
 from splitbrain.checkers.transactions.bank import Bank
 from splitbrain.checkers.transactions.comments import Comments

@@ -12,12 +12,12 @@ from splitbrain.checkers.core import verdict_builders
 from splitbrain.checkers.core.compose import check_in_process
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.core.recheck import verify
-from splitbrain.checkers.datatypes import AppendOnly
 from splitbrain.checkers.datatypes.final_set import FinalSet
-from splitbrain.checkers.datatypes.grow_only import GrowOnlyObject
+from splitbrain.checkers.datatypes.grow_only import AppendOnly, GrowOnlyObject
 from splitbrain.checkers.sessions import Sessions
 from splitbrain.checkers.sessions import checker as sessions
-from splitbrain.checkers.transactions import Transactions, dependency_graph
+from splitbrain.checkers.transactions import dependency_graph
+from splitbrain.checkers.transactions.checker import Transactions
 from splitbrain.checkers.transactions.registers import RegisterCheck
 from splitbrain.history import Header, History
 from splitbrain.history.op import Op

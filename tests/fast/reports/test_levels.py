@@ -6,7 +6,7 @@ import pytest
 
 from splitbrain import Budget, Header, History, Op
 from splitbrain.checkers.core.compose import run_checker
-from splitbrain.checkers.transactions import Transactions
+from splitbrain.checkers.transactions.checker import Transactions
 from splitbrain.reports.html.drawings import draw_levels
 from splitbrain.reports.levels import BOXES
 from splitbrain.verdicts.hierarchy import BY_NAME, ISOLATION, OBJECTS, Lattice

@@ -7,7 +7,7 @@ from collections import Counter
 import pytest
 
 from splitbrain import Budget, Header, History, Op, run_plan
-from splitbrain.checkers.datatypes import AtLeastOnce
+from splitbrain.checkers.datatypes.total_queue import AtLeastOnce
 from splitbrain.harness.cli import main
 from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.history.op import FINAL_READS, FINAL_READS_TIMED_OUT, NEMESIS

@@ -13,9 +13,10 @@ from splitbrain.base.deadline import check_deadline
 from splitbrain.checkers.core.compose import run_checker
 from splitbrain.checkers.core.protocol import VERIFICATION_HARD_LIMIT, Budget, CheckerInfo
 from splitbrain.checkers.core.recheck import TOO_LONG, recheck
-from splitbrain.checkers.datatypes import AppendOnly, LinearizableCounter
+from splitbrain.checkers.datatypes.counter import LinearizableCounter
+from splitbrain.checkers.datatypes.grow_only import AppendOnly
 from splitbrain.checkers.linearizability import Linearizability
-from splitbrain.checkers.transactions import Transactions
+from splitbrain.checkers.transactions.checker import Transactions
 from splitbrain.history import Header, History
 from splitbrain.history.op import Op
 from splitbrain.randomness.streams import Random

@@ -28,7 +28,7 @@ from splitbrain.checkers.sessions import (
     WritesFollowReads,
 )
 from splitbrain.checkers.staleness import Staleness
-from splitbrain.checkers.transactions import Transactions
+from splitbrain.checkers.transactions.checker import Transactions
 from splitbrain.history import Header, History
 from splitbrain.history.op import Op
 from tests.support.oracle import random_structures as made

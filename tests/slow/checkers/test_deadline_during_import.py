@@ -9,7 +9,7 @@ from contextlib import suppress
 
 from splitbrain import Budget, Header, History, Op
 from splitbrain.checkers.core.compose import run_checker
-from splitbrain.checkers.transactions import Transactions
+from splitbrain.checkers.transactions.checker import Transactions
 from splitbrain.base import deadline
 
 FIRST = [["r", "x", []], ["append", "y", 1]]

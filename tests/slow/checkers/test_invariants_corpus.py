@@ -12,8 +12,8 @@ import msgspec
 import pytest
 
 from splitbrain.checkers.core.protocol import Budget, Checker
-from splitbrain.checkers.datatypes import SetFull
 from splitbrain.checkers.datatypes.counter import CounterBounds
+from splitbrain.checkers.datatypes.grow_only import SetFull
 from splitbrain.checkers.transactions.bank import Bank
 from splitbrain.checkers.transactions.comments import Comments
 from splitbrain.formats.reader import read_history

@@ -5,7 +5,7 @@ from collections import Counter
 from msgspec.structs import replace
 
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.checkers.transactions import Transactions
+from splitbrain.checkers.transactions.checker import Transactions
 from splitbrain.history import Header, History
 from tests.support.comparisons.transactions import require_both_answers
 from tests.support.oracle import repeated_values as oracle

@@ -5,7 +5,7 @@ from typing import Any
 
 from splitbrain.checkers import models
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.checkers.datatypes import FencedLock
+from splitbrain.checkers.datatypes.fenced_lock import FencedLock
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.history import Header, History
 from tests.support.oracle import random_structures as made

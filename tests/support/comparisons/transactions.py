@@ -3,7 +3,7 @@
 from collections import Counter
 
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.checkers.transactions import Transactions
+from splitbrain.checkers.transactions.checker import Transactions
 from splitbrain.history import Header, History
 from splitbrain.verdicts import hierarchy as levels
 from tests.support.oracle import random_registers

@@ -6,7 +6,10 @@ maker.part(FakeQueue(), 8)        events of one key, with its own processes
 
 from random import Random
 
-from splitbrain.checkers.datatypes import AppendOnly, AtLeastOnce, ExactlyOnce, FencedLock, LinearizableCounter, SetFull
+from splitbrain.checkers.datatypes.counter import LinearizableCounter
+from splitbrain.checkers.datatypes.fenced_lock import FencedLock
+from splitbrain.checkers.datatypes.grow_only import AppendOnly, SetFull
+from splitbrain.checkers.datatypes.total_queue import AtLeastOnce, ExactlyOnce
 from splitbrain.history.op import Op
 from tests.support.oracle import objects as oracle
 

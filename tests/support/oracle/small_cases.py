@@ -10,14 +10,14 @@ from typing import Any, NamedTuple
 
 from msgspec.structs import replace
 
-from splitbrain.checkers.datatypes import FencedLock
+from splitbrain.checkers.datatypes.fenced_lock import FencedLock
 from splitbrain.checkers.durability.checker import Durability
 from splitbrain.checkers.eventual.checker import Eventual
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.sessions import Causal, CausalConvergent, Definition, Sequential, Sessions
 from splitbrain.checkers.sessions.trace import build_trace
 from splitbrain.checkers.staleness import Staleness
-from splitbrain.checkers.transactions import Transactions
+from splitbrain.checkers.transactions.checker import Transactions
 from splitbrain.checkers.transactions.durability import DurableAppends
 from splitbrain.formats.reader import read_history
 from splitbrain.history import Header, History

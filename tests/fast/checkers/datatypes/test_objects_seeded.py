@@ -10,7 +10,10 @@ import msgspec
 import pytest
 
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.checkers.datatypes import AppendOnly, ExactlyOnce, FencedLock, LinearizableCounter, SetFull
+from splitbrain.checkers.datatypes.counter import LinearizableCounter
+from splitbrain.checkers.datatypes.fenced_lock import FencedLock
+from splitbrain.checkers.datatypes.grow_only import AppendOnly, SetFull
+from splitbrain.checkers.datatypes.total_queue import ExactlyOnce
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.history import Header, History
 from splitbrain.history.op import Op

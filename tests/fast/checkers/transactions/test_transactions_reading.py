@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.checkers.transactions import Transactions
+from splitbrain.checkers.transactions.checker import Transactions
 from splitbrain.checkers.transactions.column_reader import read_transactions
 from splitbrain.checkers.transactions.table import tabulate_history
 from splitbrain.formats.reader import read_history

@@ -15,7 +15,7 @@ import pytest
 
 from splitbrain.base.errors import UsageError
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.checkers.transactions import Transactions
+from splitbrain.checkers.transactions.checker import Transactions
 from splitbrain.history import Header, History
 from splitbrain.history.op import Op
 from splitbrain.verdicts.hierarchy import BY_NAME, LEVELS, NEXT_WEAKER, SYNONYMS

@@ -9,7 +9,7 @@ import pytest
 
 from splitbrain.base.errors import HistoryError
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.checkers.datatypes import ExactlyOnce
+from splitbrain.checkers.datatypes.total_queue import ExactlyOnce
 from splitbrain.formats.drains import expand_drains
 from splitbrain.history import Header, History
 from splitbrain.history.op import Op

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from splitbrain.checkers.core.advisory import Advisory
 from splitbrain.checkers.core.protocol import Budget, CheckerInfo
-from splitbrain.checkers.datatypes import SetFull
+from splitbrain.checkers.datatypes.grow_only import SetFull
 from splitbrain.checkers.sessions import Sessions
 from splitbrain.checkers.staleness import Staleness
 from splitbrain.harness.analysis.analyze import analyze

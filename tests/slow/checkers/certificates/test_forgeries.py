@@ -20,7 +20,7 @@ from msgspec.structs import replace
 from splitbrain.checkers.certificates import GaveUpError
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.datatypes.jobs import FRESH, Jobs
-from splitbrain.checkers.transactions import Transactions
+from splitbrain.checkers.transactions.checker import Transactions
 from splitbrain.history import Header, History
 from splitbrain.history.op import FINAL_READS, NEMESIS, Op
 from splitbrain.verdicts.verdict import Anomaly, Verdict

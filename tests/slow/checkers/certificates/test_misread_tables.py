@@ -18,7 +18,7 @@ from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.sessions import Causal, CausalConvergent, Pram, ReadYourWrites, Sequential, Sessions
 from splitbrain.checkers.staleness import Staleness
-from splitbrain.checkers.transactions import Transactions
+from splitbrain.checkers.transactions.checker import Transactions
 from splitbrain.history import Header, History
 from splitbrain.history.operations import INFO, NEVER, OK
 from splitbrain.randomness.streams import Random as Stream

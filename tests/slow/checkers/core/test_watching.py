@@ -6,7 +6,7 @@ import pytest
 from splitbrain.checkers.core import watching
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.core.watching import Watcher, can_watch
-from splitbrain.checkers.datatypes import AppendOnly
+from splitbrain.checkers.datatypes.grow_only import AppendOnly
 from splitbrain.checkers.durability.checker import Durability
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.sessions import Sessions

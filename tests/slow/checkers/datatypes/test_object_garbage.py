@@ -5,9 +5,11 @@ from random import Random
 import pytest
 
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.checkers.datatypes import AppendOnly, ExactlyOnce, FencedLock, LinearizableCounter, SetFull
-from splitbrain.checkers.datatypes.counter import CounterBounds
+from splitbrain.checkers.datatypes.counter import CounterBounds, LinearizableCounter
+from splitbrain.checkers.datatypes.fenced_lock import FencedLock
 from splitbrain.checkers.datatypes.final_set import FinalSet
+from splitbrain.checkers.datatypes.grow_only import AppendOnly, SetFull
+from splitbrain.checkers.datatypes.total_queue import ExactlyOnce
 from splitbrain.checkers.datatypes.unique_ids import UniqueIds
 from splitbrain.checkers.eventual.checker import Eventual
 from splitbrain.checkers.linearizability import Linearizability

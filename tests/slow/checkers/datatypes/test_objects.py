@@ -6,7 +6,7 @@ The fake objects sometimes misbehave, so that both results are frequent.
 
 import pytest
 
-from splitbrain.checkers.datatypes import SetFull
+from splitbrain.checkers.datatypes.grow_only import SetFull
 from splitbrain.history import Header
 from tests.support.comparisons.objects import BUNDLE, bundle, check, compare, compare_objects
 from tests.support.oracle.objects import idempotent_holds

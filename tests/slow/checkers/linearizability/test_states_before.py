@@ -9,7 +9,9 @@ import pytest
 
 from splitbrain.checkers.core.protocol import Budget, Checker
 from splitbrain.checkers.core.wording import format_value
-from splitbrain.checkers.datatypes import AppendOnly, FencedLock, LinearizableCounter, SetFull
+from splitbrain.checkers.datatypes.counter import LinearizableCounter
+from splitbrain.checkers.datatypes.fenced_lock import FencedLock
+from splitbrain.checkers.datatypes.grow_only import AppendOnly, SetFull
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.linearizability.objects import STATES_NAMED, build_objects
 from splitbrain.checkers.linearizability.prior_states import CALLS_MAX, PriorStateFinder

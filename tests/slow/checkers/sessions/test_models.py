@@ -8,7 +8,7 @@ import pytest
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.sessions import Causal, Sessions
 from splitbrain.checkers.sessions.decision import trace_history
-from splitbrain.checkers.transactions import Transactions
+from splitbrain.checkers.transactions.checker import Transactions
 from splitbrain.history import Header, History
 from splitbrain.verdicts.verdict import Anomaly, Verdict
 from tests.support.comparisons.sessions import compare_model, record_small_history

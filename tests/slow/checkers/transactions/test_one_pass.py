@@ -13,7 +13,7 @@ from splitbrain.checkers.certificates.transaction_orders import list_order_probl
 from splitbrain.checkers.certificates.transaction_replay import is_serial_order
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.core.recheck import verify
-from splitbrain.checkers.transactions import Transactions
+from splitbrain.checkers.transactions.checker import Transactions
 from splitbrain.checkers.transactions.missing_appends import READS_MIN, find_missing_appends
 from splitbrain.history import Header, History
 from tests.support.oracle.random_transactions import made

@@ -9,7 +9,8 @@ from splitbrain.checkers.certificates.repeated_values import WitnessOrders
 from splitbrain.checkers.certificates.transaction_facts import TxnHistory
 from splitbrain.checkers.certificates.transaction_levels import LEVELS
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.checkers.transactions import Transactions, checker, window, witness
+from splitbrain.checkers.transactions import checker, window, witness
+from splitbrain.checkers.transactions.checker import Transactions
 from splitbrain.checkers.transactions.window import CHECK_INTERVAL, WINDOW
 from splitbrain.history import Header, History
 from splitbrain.history.op import Op

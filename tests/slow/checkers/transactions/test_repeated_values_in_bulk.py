@@ -14,7 +14,8 @@ import numpy as np
 import pytest
 
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.checkers.transactions import Transactions, checker
+from splitbrain.checkers.transactions import checker
+from splitbrain.checkers.transactions.checker import Transactions
 from splitbrain.history import Header, History
 from splitbrain.history.op import Op
 from tests.support.oracle import repeated_values as oracle

@@ -9,7 +9,8 @@ from msgspec.structs import replace
 
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.core.verdict_facts import with_checker_info
-from splitbrain.checkers.transactions import Transactions, registers, window
+from splitbrain.checkers.transactions import registers, window
+from splitbrain.checkers.transactions.checker import Transactions
 from splitbrain.checkers.transactions.facts import Facts
 from splitbrain.checkers.transactions.table import tabulate_history
 from splitbrain.history import Header, History

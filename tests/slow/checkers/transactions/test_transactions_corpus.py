@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from splitbrain.checkers.core.protocol import Budget
-from splitbrain.checkers.transactions import Transactions
+from splitbrain.checkers.transactions.checker import Transactions
 from splitbrain.formats.reader import read_history
 from splitbrain.history import History
 from splitbrain.verdicts.verdict import Verdict
