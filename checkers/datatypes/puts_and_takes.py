@@ -82,8 +82,9 @@ class PutsAndTakes:
         """Find the values that no client is known to have taken."""
         return frozenset(value for value, take in enumerate(self.takes) if take is None)
 
-    def only(self, values: Sequence[int]) -> PutsAndTakes:
-        """Keep only these values, renumbered from 0, and drop the indeterminate takes."""
+    def without(self, dropped: frozenset[int]) -> PutsAndTakes:
+        """Return a copy without these values and the indeterminate takes. The other values are renumbered from 0."""
+        values = [value for value in range(len(self)) if value not in dropped]
         return PutsAndTakes(
             puts=[self.puts[value] for value in values],
             takes=[self.takes[value] for value in values],
@@ -93,10 +94,6 @@ class PutsAndTakes:
             take_until=[self.take_until[value] for value in values],
             empty_takes=self.empty_takes,
         )
-
-    def without(self, values: frozenset[int]) -> PutsAndTakes:
-        """Like `only`, but keep all other values."""
-        return self.only([value for value in range(len(self)) if value not in values])
 
     def list_calls(self, values: Sequence[int]) -> list[Call | None]:
         """List the puts and takes of these values."""

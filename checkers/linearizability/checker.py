@@ -149,13 +149,39 @@ class Linearizability:
         return object_for("one") != object_for("other")
 
     def select_anomalies(self, anomalies: list[Anomaly]) -> tuple[Anomaly, ...]:
-        """Select the anomalies that a verdict lists."""
-        return _select_shown(anomalies)
+        """Select the smallest anomalies of each rule: a thousand lost keys must not hide one lost update.
+
+        The earliest of each name is always selected, since it may precede all faults.
+        """
+        anomalies = sorted(anomalies, key=lambda anomaly: (len(anomaly.ops), anomaly.ops))
+        counts = Counter[tuple[str, str]]()
+        turns = []  # 1 for the first anomaly of each rule, 2 for the second, and so on
+        for anomaly in anomalies:
+            counts[anomaly.name, anomaly.rule] += 1
+            turns.append(counts[anomaly.name, anomaly.rule])
+        latest_first = sorted(range(len(anomalies)), key=lambda index: -max(anomalies[index].ops, default=0))
+        for index in {anomalies[index].name: index for index in latest_first}.values():
+            turns[index] = 0
+        chosen = sorted(range(len(anomalies)), key=turns.__getitem__)[:EXAMPLES_MAX]
+        return tuple(anomalies[index] for index in sorted(chosen))
 
     def summarize(self, answer: Answer, counts: Mapping[str, int]) -> str:
         """Return the verdict's summary, given its counts."""
-        undecided = counts["keys"] - counts["keys_decided"]
-        return _summary(keys=counts["keys"], violations=counts["anomalies"], undecided=undecided)
+        keys = counts["keys"]
+        violations = counts["anomalies"]
+        undecided = keys - counts["keys_decided"]
+        if keys <= 1:
+            if violations:
+                return "The history is not linearizable."
+            if undecided:
+                return "Linearizability could not be decided."
+            return "The history is linearizable."
+        if violations:
+            verb = "is" if violations == 1 else "are"
+            return f"{violations} of {keys} keys {verb} not linearizable."
+        if undecided:
+            return f"Linearizability could not be decided for {undecided} of {keys} keys."
+        return f"All {keys} keys are linearizable."
 
 
 def _find_sequential_model(wanted: Model | str) -> Model | None:
@@ -277,39 +303,3 @@ def _certify_by_search(anomaly: Anomaly, declared: Model, header: Header, calls:
     certain = {call.invoke for call in calls if call.response != NEVER and declared.prepare_call(call, header)}
     shown = tuple(invocation for invocation in anomaly.ops if invocation in certain)
     return msgspec.structs.replace(anomaly, ops=shown, rule="no-order", certificate={"ops": sorted(certain)})
-
-
-# ── the verdict ──────────────────────────────────────────────────────────────────────────────────────────────────────
-
-
-def _select_shown(anomalies: list[Anomaly]) -> tuple[Anomaly, ...]:
-    """Select the smallest anomalies of each rule: a thousand lost keys must not hide one lost update.
-
-    The earliest of each name is always selected, since it may precede all faults.
-    """
-    anomalies = sorted(anomalies, key=lambda anomaly: (len(anomaly.ops), anomaly.ops))
-    counts = Counter[tuple[str, str]]()
-    turns = []  # 1 for the first anomaly of each rule, 2 for the second, and so on
-    for anomaly in anomalies:
-        counts[anomaly.name, anomaly.rule] += 1
-        turns.append(counts[anomaly.name, anomaly.rule])
-    latest_first = sorted(range(len(anomalies)), key=lambda index: -max(anomalies[index].ops, default=0))
-    for index in {anomalies[index].name: index for index in latest_first}.values():
-        turns[index] = 0
-    chosen = sorted(range(len(anomalies)), key=turns.__getitem__)[:EXAMPLES_MAX]
-    return tuple(anomalies[index] for index in sorted(chosen))
-
-
-def _summary(keys: int, violations: int, undecided: int) -> str:
-    if keys <= 1:
-        if violations:
-            return "The history is not linearizable."
-        if undecided:
-            return "Linearizability could not be decided."
-        return "The history is linearizable."
-    if violations:
-        verb = "is" if violations == 1 else "are"
-        return f"{violations} of {keys} keys {verb} not linearizable."
-    if undecided:
-        return f"Linearizability could not be decided for {undecided} of {keys} keys."
-    return f"All {keys} keys are linearizable."
