@@ -19,10 +19,10 @@ from splitbrain.base.deadline import check_deadline
 from splitbrain.history import Operations
 from splitbrain.history.operations import Interner
 from splitbrain.reports.counterexample.calls import ClientCall, read_call
-from splitbrain.reports.counterexample.kinds import with_count
 from splitbrain.reports.counterexample.nodes import CONDITION_LABELS, fault_at, role_at
 from splitbrain.reports.counterexample.structure import AnomalyGroup, GroupPart, NodeRow
 from splitbrain.reports.rows import find_rows
+from splitbrain.reports.text import TITLE_LIMIT, sanitize
 from splitbrain.verdicts.anomalies import count_findings, describe_count_limit, list_anomalies
 from splitbrain.verdicts.result import Finding, Result
 from splitbrain.verdicts.verdict import NO_OPERATION, AnomalyKind
@@ -91,6 +91,26 @@ def _make_group(finding: Finding, result: Result) -> AnomalyGroup:
 def _list_distinct_keys(keys: Iterable[Any]) -> tuple[Any, ...]:
     by_token = {Interner.token(key): key for key in keys if key is not None}  # a key may be a list, which has no hash
     return tuple(by_token.values())
+
+
+def with_count(
+    group: AnomalyGroup, kind: AnomalyKind, count: int, total: int = 0, *, at_least: bool = False
+) -> AnomalyGroup:
+    """Return the group with this number of anomalies, and with the matching wording.
+
+    Args:
+        total: Out of how many, as in "8 of 29 … are gone"; 0 if that is unknown.
+        at_least: Whether the count is a lower bound.
+    """
+    return msgspec.structs.replace(
+        group,
+        name=kind.name,
+        count=count,
+        at_least=at_least,
+        headline=sanitize(kind.choose_headline(count), TITLE_LIMIT),
+        phrase=sanitize(kind.choose_phrase(count, total), TITLE_LIMIT),
+        text=sanitize(kind.describe_count(count, total, at_least=at_least), TITLE_LIMIT),
+    )
 
 
 def with_parts(

@@ -14,8 +14,7 @@ from splitbrain.base.deadline import check_deadline
 from splitbrain.history import Operations
 from splitbrain.reports.counterexample.calls import ClientCall, format_call_value, read_call
 from splitbrain.reports.counterexample.examples import AnomalyExample, describe_delay, example_from_anomaly, sort_calls
-from splitbrain.reports.counterexample.groups import with_parts
-from splitbrain.reports.counterexample.kinds import with_count
+from splitbrain.reports.counterexample.groups import with_count, with_parts
 from splitbrain.reports.counterexample.structure import AnomalyGroup, NodeRow
 from splitbrain.reports.rows import find_rows
 from splitbrain.reports.text import SENTENCE_LIMIT, format_key, format_name, sanitize
