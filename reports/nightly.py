@@ -356,11 +356,7 @@ class NightlySummary:
         return sorted(combinations, key=lambda combination: by_urgency.index(combination.state))
 
     def exit_code(self, fail_on: str = "") -> int:
-        """Return 1 if a finding fails this nightly run; else 2 if results are missing or untested; else 0.
-
-        Args:
-            fail_on: Overrides the attribute of the same name.
-        """
+        """Return 1 if a finding fails this nightly run; else 2 if results are missing or untested; else 0."""
         counted_states = ("new",) if (fail_on or self.fail_on) == "new" else SEEN
         if any(finding.tonight for finding in self.triage.of(*counted_states)):
             return 1

@@ -52,7 +52,6 @@ class LogOps:
     """Generator of sends and polls.
 
     Attributes:
-        consumers: The workers that poll.
         in_transactions, in_group: Whether producers use transactions, and whether consumers subscribe.
         slow: The consumers that pause.
         reading: The processes that have been assigned logs, or have subscribed.

@@ -72,7 +72,6 @@ class RegisterOps:
         deletes: The fraction of the writes to fresh keys that write or delete a key for deletion instead. Also the
             fraction of the writes to a deletable hot key that delete it.
         to_delete: The keys for deletion whose write was acknowledged.
-        next_value: The next unique value.
         seen: (key, value) for each live key, with the value that a client saw last.
     """
 

@@ -92,7 +92,6 @@ class SessionOps:
         nodes: The nodes to read from.
         gap_ns: The mean time between the starts of visits.
         write_once: The fraction of the writes that go to a fresh key.
-        next_value: The next unique value.
         next_ns: The earliest start of the next visit.
         visits: The visit in progress, by thread.
         own_keys: By thread, its latest acknowledged write-once keys, the newest first.

@@ -47,7 +47,6 @@ class TxnOps:
         writes: The fraction of micro-ops that use a register instead of a list.
         updates: The fraction of register writes that read the key first. These reads don't count towards `steps`.
         values: How many different values are written; 0 makes every value unique.
-        next_value: The next unique value.
     """
 
     keys: RotatingKeys

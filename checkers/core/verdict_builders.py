@@ -50,7 +50,6 @@ def build_verdict(
 
     Args:
         summary: The summary of a valid verdict.
-        why_inconclusive: Why the checker could not decide, or "".
         invalid_summary: The summary of an invalid verdict; by default, the number of anomalies of each name.
         **certificate: The certificate of a valid verdict.
     """

@@ -69,7 +69,6 @@ class GroupLog:
     """The reads and commits of one group in one log.
 
     Attributes:
-        name: The name of the group, or None.
         advances, rewinds: The moves that may have passed messages, and those that may have rewound the group.
         indeterminate_poll: The first indeterminate call of a member whose response does not record what it read.
         processed: For each offset, the transactions that read it and would commit it.

@@ -5,9 +5,6 @@
 A valid verdict is certified by a legal order of the operations of every key, an anomaly by the rule that it violates.
 `Linearizability.verify` checks both against the raw events.
 
-Registers use the zone algorithm of Gibbons and Korach: see `zones`. Other models may have a fast rule, which
-`by_object` applies. Everything else needs a search.
-
 Limitations: a search can take arbitrarily long. It stops at the time limit, and the verdict reports how far it got.
 Objects that were decided by then stay decided.
 """

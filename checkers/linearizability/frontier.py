@@ -55,7 +55,6 @@ class StepWindow:
 
     Attributes:
         states: The possible states at the start.
-        steps: The steps to consider.
         required: The steps that certainly happened in the window.
         until: The last event to consider.
     """
@@ -78,7 +77,6 @@ def search_frontier(
     """Search by tracking all configurations; see the module docstring.
 
     Args:
-        steps: The steps of the object.
         window: The part to search; None: all of it.
         beam: How many counts each configuration keeps; 0: all minimal ones.
     """

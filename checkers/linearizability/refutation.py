@@ -24,7 +24,6 @@ class RegisterRefutation:
         rule: One of the names in the module docstring.
         steps: Step numbers; -1 is the write of the initial value.
         decisive_op: The step that reveals the violation.
-        register: The register that the steps belong to.
         since: For "search", the event at which the window starts.
         until: The event by which the violation is certain.
         states: For "search", the possible states before the shown steps.

@@ -47,7 +47,6 @@ class RegisterSteps:
     """Steps on one register, ordered by invocation; all lists have the same length.
 
     Attributes:
-        key: the key of the register.
         initial: state before the first step.
         kind, expected, produced: see the module docstring; values are codes into `values`.
         invoke, response: indices of events; the response of an indeterminate step is NEVER.

@@ -19,10 +19,6 @@ The modules refer to the rules that keep searches short by these names:
 For queues and stacks, the order of concurrent puts is deferred (`batches`). For other objects, states that no remaining
 call can distinguish are merged (`Model.canonicalize`).
 
-Relaxing the real-time order to a few bounds (Bouajjani et al., POPL 2015) was tried and is not used. It can only
-refute, and makes more steps concurrent: 30 operations of a priority queue by 8 clients take 5 ms as they are, and more
-than a second with the last three bounds.
-
 Both searches are exponential in the number of concurrent operations at worst, as the problem is NP-complete (Gibbons
 and Korach, 1997). The time limit bounds them.
 """

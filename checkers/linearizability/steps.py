@@ -122,7 +122,6 @@ class Steps:
         invoke, response: Event indices; the response of an indeterminate step is NEVER.
         is_read_only: For each action, whether it is read-only. The other steps are called mutators.
         initial: The state before the first step.
-        transitions: The transitions.
         register_effects: For each action of a register, (the state that it needs, the state that it writes), with -1
             for none. None for other models.
     """

@@ -80,7 +80,6 @@ class VisitCounter:
 
         Args:
             number: The current deadline.
-            state: The current state.
             mask: The placed steps among those pending at the deadline, as bits.
             used: How many indeterminate steps of each action are used.
             until: The last deadline to consider.

@@ -129,7 +129,6 @@ def arrange(
     Args:
         writes: The numbers of the writes.
         rank: For each write, its position in a likely order, from 0.
-        is_out_of_time: Returns whether the time limit is reached.
 
     Returns:
         The order; or up to `cycles_max` dependency cycles; or None on timeout.

@@ -53,7 +53,6 @@ class Findings:
         refutation: Accesses that have a violation under every attribution.
         order: An order of the writes that explains every read.
         orders: One order per session, if no single order does.
-        why_inconclusive: Why the result is inconclusive, or "".
     """
 
     stale: list[int] = field(default_factory=list)

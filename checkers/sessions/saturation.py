@@ -60,7 +60,6 @@ class Saturation:
     Attributes:
         cycle: The accesses of a cycle, once one is found.
         source: For each access, the write that it read, or -1.
-        rounds: The number of rounds so far.
     """
 
     def __init__(self, accesses: RegisterAccesses) -> None:

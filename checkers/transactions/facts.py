@@ -188,7 +188,6 @@ class Facts:
         initial: The initial state, as in the header.
         findings: Up to FINDINGS_MAX anomalies of each rule. `counts` has the number for each rule.
         unlisted: By rule, the invocation index of the reader of each further anomaly.
-        why_inconclusive: Why the history cannot be checked, or "".
         has_repeated_values: Whether some read of a register may have several possible writers.
         has_invalid_initial: Whether a key that is appended to starts as neither a list nor null.
         initial_code: (keys,), the code of each key's initial value.

@@ -37,7 +37,6 @@ class Expansion:
         micro_ops: The expanded micro-ops of each transaction.
         places: For each expanded micro-op, the position of the original micro-op in its transaction.
         scans: The original scans, by transaction and position. Their rows are by key, not by its name.
-        why_inconclusive: Why the history cannot be checked, or "".
     """
 
     micro_ops: list[Sequence[MicroOp]]

@@ -103,7 +103,6 @@ class Polygraph:
         readers: For each writing micro-op, the row and micro-op of its readers.
         barrier_count: The number of barrier nodes, which encode real time.
         ranks: A guess at each row's position. It affects only the speed.
-        is_out_of_time: Returns whether time has run out.
     """
 
     rows: int

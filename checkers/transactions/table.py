@@ -105,7 +105,6 @@ class TransactionTable:
             has length 0.
         elements: int64, the codes of the elements of all lists that were read.
         values: The values by code; None if every value is its own code.
-        why_inconclusive: Why the history cannot be checked, or "".
         micro_op_place: int32 (micro_ops,), the position in the transaction before scans were expanded; None without
             scans.
         scans: The range and predicate reads, by row and position.

@@ -218,7 +218,6 @@ class AnomalyWriter:
         """Build the anomaly for a cycle at a weak level, which may contain forced edges.
 
         Args:
-            level: The level that was checked.
             guarantee: The name of the level to report.
         """
         name = _name_weak_cycle(cycle, paths, level)

@@ -53,7 +53,6 @@ def group_anomalies(result: Result, operations: Operations | None, nodes: Mappin
 
     Args:
         operations: None if the history cannot be read. The groups then have no parts.
-        nodes: The rows of the nodes, by name.
     """
     groups = []
     for finding in result.findings or count_findings(result.verdicts):
@@ -120,12 +119,7 @@ def with_parts(
     nodes: Mapping[str, NodeRow],
     end_ns: int,
 ) -> AnomalyGroup:
-    """Return the group split by node state, with its common cause and its histogram over time.
-
-    Args:
-        nodes: The rows of the nodes, by name.
-        end_ns: The end of the run.
-    """
+    """Return the group split by node state, with its common cause and its histogram over time."""
     rows = {int(operations.invoke[row]): row for row in find_rows(operations, group.ops)}
     by_node_state: dict[_NodeState, list[ClientCall]] = {}
     for index in group.ops:

@@ -190,7 +190,6 @@ def read_events(
     Args:
         patterns: A regular expression for each event type.
         errors: The (file, line number) of lines that are errors whatever the patterns say.
-        clocks: Corrects the timestamps.
     """
     compiled = {kind: re.compile(pattern) for kind, pattern in patterns.items()}
     events: list[LogEvent] = []

@@ -93,10 +93,8 @@ class StepBuilder:
     """Builds the numbered steps of a counterexample.
 
     Attributes:
-        operations: All client operations of the history.
         context: None if the operations have no times.
         events: All log events, by time.
-        nodes: The rows of the nodes, by name.
         names: The names of the example's transactions, by invocation index.
         injected_ns: When the injection of each fault was complete, by its id.
         verifies_faults: False for the history of another tool.

@@ -40,7 +40,6 @@ class ExperimentResults(msgspec.Struct, frozen=True, kw_only=True):
     """The results of rerunning a finding, stored in EXPERIMENTS_FILE.
 
     Attributes:
-        sentences: What the experiments showed.
         recovery: How a hunt tried to confirm that the cluster does not recover.
         instruments: Whether it reproduces without the tracer or the library that ran in its servers, in words.
     """
@@ -54,9 +53,7 @@ class RunContents(NamedTuple):
     """The contents of a run directory, besides its verdict.
 
     Attributes:
-        sources: The input of the counterexample.
         history_error: Why there is no history; "" if there is one.
-        logs: The log files of all nodes.
         origin: The clock readings at the start of the history; None if they are unknown.
         clocks: Corrects the timestamps in the logs.
     """

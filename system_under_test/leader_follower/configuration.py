@@ -132,7 +132,6 @@ class Configuration:
 
         Args:
             name: This node.
-            nodes: All nodes, in the same order everywhere.
             options: Values by option name. Options that don't concern the server are ignored.
 
         Raises:
