@@ -33,7 +33,7 @@ from splitbrain.harness.shrink.experiments import Candidate, TrialOutcome
 from splitbrain.harness.shrink.finding import Wanted
 from splitbrain.harness.shrink.regression import format_plan
 from splitbrain.harness.shrink.summary import describe_trials
-from splitbrain.harness.shrink.trials import Trial, Trials
+from splitbrain.harness.shrink.trials import ShrinkTrials, Trial
 from splitbrain.plan import Plan
 from splitbrain.plan.plan import read_plan
 from splitbrain.reports.counterexample import Counterexample, build_counterexample
@@ -101,7 +101,7 @@ def shrink_finding(
     return replace(shrunk, trials=campaign.trials.runs, is_interrupted=campaign_result.is_interrupted)
 
 
-def open_trials(run: Run, test: Test, time_limit_s: float, anomaly: str | None = None) -> Trials:
+def open_trials(run: Run, test: Test, time_limit_s: float, anomaly: str | None = None) -> ShrinkTrials:
     """Read a stored violation, and return its search. The arguments are as for `shrink_finding`."""
     result = read_result(run)
     wanted = Wanted.choose(result, anomaly)
@@ -110,7 +110,7 @@ def open_trials(run: Run, test: Test, time_limit_s: float, anomaly: str | None =
     if history is None:
         raise UsageError(f"{run.path}: its history cannot be read. {stored.history_error}")
     counterexample = build_counterexample(result, stored.sources)
-    return Trials(test, _read_exact_plan(run, test), result, history, counterexample, wanted, time_limit_s)
+    return ShrinkTrials(test, _read_exact_plan(run, test), result, history, counterexample, wanted, time_limit_s)
 
 
 def _read_exact_plan(run: Run, test: Test) -> Plan:
@@ -148,7 +148,7 @@ class _TrialRun(PlannedRun[TrialOutcome]):
 
 
 class _TrialCampaign(Campaign):
-    """Executes the runs that `Trials` requests.
+    """Executes the runs that `ShrinkTrials` requests.
 
     Attributes:
         failing: A failing run of each candidate that has one; of its confirmation, if possible.
@@ -158,7 +158,7 @@ class _TrialCampaign(Campaign):
     leaves_manifest = False
     summary_directory = "trials"
 
-    def __init__(self, trials: Trials) -> None:
+    def __init__(self, trials: ShrinkTrials) -> None:
         self.trials = trials
         self.failing: dict[Candidate | None, Run] = {}
         self.last_error = ""

@@ -8,10 +8,10 @@ from splitbrain.base.words import format_count
 from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.shrink.experiments import FEW_FAULTS, Candidate, Experiments
 from splitbrain.harness.shrink.suspects import Suspects, describe_fault
-from splitbrain.harness.shrink.trials import Trials
+from splitbrain.harness.shrink.trials import ShrinkTrials
 
 
-def describe_trials(trials: Trials) -> tuple[str, ...]:
+def describe_trials(trials: ShrinkTrials) -> tuple[str, ...]:
     """Return sentences on the remaining faults, on how often they fail, and on the trials without each of them."""
     best = trials.best
     if best is None:
@@ -33,7 +33,7 @@ def describe_trials(trials: Trials) -> tuple[str, ...]:
     return tuple(sentences)
 
 
-def _describe_no_result(trials: Trials) -> str:
+def _describe_no_result(trials: ShrinkTrials) -> str:
     runs = format_count(trials.runs, "trial")
     advice = " A longer --time-limit may help." if trials.time_left_s <= 0 else ""
     if others := sum(count.others for count in trials.experiments.counts.values()):
@@ -45,7 +45,7 @@ def _describe_no_result(trials: Trials) -> str:
     return f"It was not shrunk, because it did not reproduce in {runs}. It is still a violation.{advice}"
 
 
-def _describe_rate(trials: Trials, best: Candidate) -> str:
+def _describe_rate(trials: ShrinkTrials, best: Candidate) -> str:
     searched = trials.experiments.counts[best]
     confirmed = trials.confirmation
     if not confirmed.runs:

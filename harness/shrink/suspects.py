@@ -64,8 +64,7 @@ class Suspect:
         if kind := find_fault(fault.kind).milder:
             milder.append(replace(fault, kind=kind))
         if fault.after is not None:
-            target = "one" if fault.target == SAME_NODE else fault.target
-            milder.append(replace(fault, after=None, at_s=self.start_s, target=target))
+            milder.append(replace(fault.without_trigger(), at_s=self.start_s))
         return [dataclasses.replace(self, planned=planned) for planned in milder]
 
 

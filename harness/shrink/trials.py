@@ -49,7 +49,7 @@ class Trial:
     is_confirmation: bool = False
 
 
-class Trials:
+class ShrinkTrials:
     """Shrinks one finding. Call `begin_next`, execute the trial, and pass its outcome to `add`.
 
     Args:
@@ -182,7 +182,7 @@ class Trials:
         return self.build_plan(replace(best, length_s=length_s), plan.seed)
 
 
-def shrink_here(finished: FinishedRun, cpu_limit_s: float) -> tuple[Trials, FinishedRun | None]:
+def shrink_here(finished: FinishedRun, cpu_limit_s: float) -> tuple[ShrinkTrials, FinishedRun | None]:
     """Shrink a simulated run in this process, where its system and workload may be objects of the caller.
 
     Returns:
@@ -193,7 +193,7 @@ def shrink_here(finished: FinishedRun, cpu_limit_s: float) -> tuple[Trials, Fini
     result, history = finished.result, finished.history
     wanted = Wanted.choose(result)
     counterexample = build_counterexample_within(None, result, history)
-    trials = Trials(test, finished.exact, result, history, counterexample, wanted, cpu_limit_s, clock.cpu_ns)
+    trials = ShrinkTrials(test, finished.exact, result, history, counterexample, wanted, cpu_limit_s, clock.cpu_ns)
     failing: dict[Candidate | None, FinishedRun] = {}
     while (trial := trials.begin_next()) is not None:
         rerun = execute_in_scratch(prepare_test(trial.plan, system=test.system, workload=test.workload))

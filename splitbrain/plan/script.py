@@ -288,6 +288,10 @@ class PlannedFault(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unkno
         """Whether `at_s` alone determines when it starts."""
         return self.after is None and not self.scenario
 
+    def without_trigger(self) -> PlannedFault:
+        """Return the same fault at a fixed time. If it targeted the node of its trigger, it targets any one node."""
+        return msgspec.structs.replace(self, after=None, target="one" if self.target == SAME_NODE else self.target)
+
 
 class PlannedOp(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True, kw_only=True):
     """One client operation. Its worker starts it at the given time, or as soon afterwards as it is free.

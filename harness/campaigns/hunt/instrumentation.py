@@ -30,7 +30,7 @@ from splitbrain.history.operations import OK
 from splitbrain.observations.faults import FaultWindow, fault_windows
 from splitbrain.observations.servers import RUNS, STABILITY
 from splitbrain.plan import Plan
-from splitbrain.plan.script import SAME_NODE, PlannedFault
+from splitbrain.plan.script import PlannedFault
 from splitbrain.verdicts.verdict import FAILED
 
 TRACER: Final = "strace"
@@ -127,7 +127,7 @@ def without_tracer(plan: Plan) -> Plan:
 def _without_crash_point(fault: PlannedFault) -> PlannedFault:
     if fault.after is None or not fault.after.is_file_syscall:
         return fault
-    return replace(fault, after=None, target="one" if fault.target == SAME_NODE else fault.target)
+    return fault.without_trigger()
 
 
 def _shifts_clocks(kind: str) -> bool:

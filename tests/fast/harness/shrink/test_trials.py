@@ -9,7 +9,7 @@ from splitbrain import run_plan
 from splitbrain.harness.publishing.counterexamples import build_counterexample_within
 from splitbrain.harness.shrink.finding import Wanted
 from splitbrain.harness.shrink.summary import describe_trials
-from splitbrain.harness.shrink.trials import Trial, Trials
+from splitbrain.harness.shrink.trials import ShrinkTrials, Trial
 from splitbrain.interfaces.environment_kind import environment_traits
 
 TIMING = {"heartbeat_ms": 20, "election_timeout_ms": 100, "wait_ms": 300, "keys": 1}
@@ -33,13 +33,13 @@ def finding():
     return run_plan(PLAN)
 
 
-def shrink(finding, decide: Callable[[Trial], str], time_limit_s: float = 300.0) -> tuple[Trials, list[Trial]]:
+def shrink(finding, decide: Callable[[Trial], str], time_limit_s: float = 300.0) -> tuple[ShrinkTrials, list[Trial]]:
     """Execute one trial at a time. Each takes as long as its time limit, or a second if it fails."""
     now_s = 0.0
     test = replace(finding.test, environment=environment_traits("local"))
     wanted = Wanted.choose(finding.result)
     shown = build_counterexample_within(None, finding.result, finding.history)
-    trials = Trials(
+    trials = ShrinkTrials(
         test, finding.exact, finding.result, finding.history, shown, wanted, time_limit_s, lambda: round(now_s * 1e9)
     )
     executed = []
