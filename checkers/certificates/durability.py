@@ -209,10 +209,11 @@ def _check_final_read(key: _DurableKey, entry: Mapping[str, Any] | None) -> str:
     if entry is None or entry["final"] not in key.final_reads:
         return "the certificate lists no final read for a key."
     read = key.final_reads[entry["final"]]
+    by = entry["by"] if key.is_versioned else "real-time"  # inconsistent versions prove nothing
     for write in key.acknowledged.values():
         if entry["by"] == "versions" and write.operation.version is None:
             return f"the write {write.invoke} has no version to compare."
-        if not key.is_confirmed_by(read, write, entry["by"]):
+        if not key.is_confirmed_by(read, write, by):
             return f"the final read {read.invoke} shows neither the write {write.invoke} nor a later one."
     return ""
 

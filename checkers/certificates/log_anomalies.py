@@ -19,7 +19,7 @@ some rules another: `values` is [message] or [message, other]. The anomaly's nam
     offset-goes-back      the other message was committed before the decisive op began to send this one, but this one
                           has the lower offset
     group-skip            the decisive op read beyond the message, but its group had not read it, had not committed a
-                          later offset, and had no member that may seek
+                          later offset, had no member that may seek, and cannot have started after it
     processed-twice       two committed transactions of one group processed `offset`, and the group did not go back
 
     *  only with isolation: the level read-uncommitted allows it
@@ -237,7 +237,10 @@ class _LogClaim:
 
     def _is_skipped_by_group(self, skipped: int) -> bool:
         """Whether the decisive op read beyond an offset that nothing had moved its group past."""
-        actions = [action for action in self._list_group_actions("read") if action.op.invoke < end_of(self.decisive_op)]
+        actions = self._list_group_actions("read")
+        if _may_start_after(skipped, actions):
+            return False
+        actions = [action for action in actions if action.op.invoke < end_of(self.decisive_op)]
         for action in actions:
             has_read = action.kind == "read" and action.offset == skipped
             has_jumped = action.kind == "commit" and action.offset > skipped
@@ -274,3 +277,15 @@ _RULES: Final[Mapping[str, Callable[[_LogClaim], bool]]] = {
     "processed-twice": _LogClaim.is_processed_twice,
 }
 _RULES_OF_ISOLATION: Final = ("aborted-read", "precommitted-read", "circular-read", "torn-transaction")
+
+
+def _may_start_after(offset: int, actions: list[GroupAction]) -> bool:
+    """Whether a group has no start offset, and a poll that may have been its first read only later offsets."""
+    if any(action.kind == "start" for action in actions):
+        return False
+    reads = [action for action in actions if action.kind == "read"]
+    ends = [end_of(read.op) for read in reads]
+    ends += [action.op.response for action in actions if action.kind == "commit"]
+    first_end = min(ends, default=0)
+    first_polls = group((read.op.invoke, read.offset) for read in reads if read.op.invoke < first_end)
+    return any(min(offsets) > offset for offsets in first_polls.values())

@@ -175,9 +175,10 @@ class GroupAction(NamedTuple):
             commit   it committed `offset`, which may move the group past messages that no client read
             rewind   it committed `offset` without reading this log, which may move the group back
             seek     it subscribed without a start offset, so this member may seek anywhere from then on
+            start    it subscribed with a start offset
     """
 
-    kind: Literal["read", "process", "commit", "rewind", "seek"]
+    kind: Literal["read", "process", "commit", "rewind", "seek", "start"]
     op: Operation
     offset: int = 0
 
@@ -205,8 +206,7 @@ def may_be_rewound(actions: Sequence[GroupAction], offset: int, first: Operation
 def _list_actions(op: Operation, subscription: Operation | None) -> Iterator[tuple[tuple[bytes, str], GroupAction]]:
     if op.f == "subscribe" and op.kind == "ok" and isinstance(op.argument, dict):
         for key, start in op.argument.items():
-            if start is None:
-                yield (op.key, key), GroupAction(kind="seek", op=op)
+            yield (op.key, key), GroupAction(kind="seek" if start is None else "start", op=op)
 
     offsets_read = group((key, offset) for key, offset, _ in _list_records(op))
     name = json_of(find_group_name(op, subscription))

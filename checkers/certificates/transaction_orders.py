@@ -86,9 +86,10 @@ def _check_placement(facts: TxnHistory, placed: Sequence[_PlacedTxn], order: str
 
     # 2. A transaction starts after the commits that precede it.
     if order == "session":
-        for txn, previous in _find_session_predecessors(places).items():
-            if previous is not None and places[previous].commit > places[txn].start:
-                yield f"in the order, transaction {txn.invoke} comes before {previous.invoke} of its session."
+        for txn, predecessors in _find_session_predecessors(places).items():
+            for previous in predecessors:
+                if places[previous].commit > places[txn].start:
+                    yield f"in the order, transaction {txn.invoke} comes before {previous.invoke} of its session."
     if order == "real-time":
         last = None  # of the transactions that have ended, the one that commits last
         for index, txn in timeline(places):
@@ -101,15 +102,16 @@ def _check_placement(facts: TxnHistory, placed: Sequence[_PlacedTxn], order: str
                 yield f"in the order, transaction {txn.invoke} comes before {ended}, which completed before it began."
 
 
-def _find_session_predecessors(txns: Iterable[Txn]) -> dict[Txn, Txn | None]:
-    """For each transaction, the last one of its session that had ended ok when it began."""
+def _find_session_predecessors(txns: Iterable[Txn]) -> dict[Txn, list[Txn]]:
+    """For each transaction, find the last ones of its session that had ended ok when it began. They may overlap."""
     predecessors = {}
-    last_of_session: dict[Any, Txn] = {}
+    latest = defaultdict[Any, list[Txn]](list)  # by session
     for index, txn in timeline(txns):
         if index == txn.invoke:
-            predecessors[txn] = last_of_session.get(txn.session)
+            predecessors[txn] = latest[txn.session]
         elif txn.kind == "ok":
-            last_of_session[txn.session] = txn
+            overlapping = [other for other in latest[txn.session] if other.response > txn.invoke]
+            latest[txn.session] = [*overlapping, txn]
     return predecessors
 
 
@@ -272,7 +274,7 @@ def _check_visibility(
         if txn.inconsistent_keys or any(positions[source] >= positions[txn] for source in source_of.values()):
             yield f"transaction {txn.invoke} misses its own writes, or reads what is committed after it."
         if level.strength >= Strength.CAUSAL:
-            seen_directly = [predecessors.get(txn), *source_of.values()]
+            seen_directly = [*predecessors.get(txn, ()), *source_of.values()]
             if level.strength == Strength.PARALLEL:
                 seen_directly += [writers[key][-1] for key in txn.wrote if writers[key]]
             for other in seen_directly:
@@ -306,6 +308,6 @@ def _sort_by_versions(facts: TxnHistory, entries: Iterable[Mapping[str, Any]], o
     for txn, previous in _find_session_predecessors(txns).items():
         before = [source for read in txn.reads for source in facts.sources(read)]
         if order:
-            before.append(previous)
+            before += previous
         graph.add(txn.invoke, *(other.invoke for other in before if other is not None))
     return [facts.txns[index] for index in graph.static_order()]

@@ -129,20 +129,10 @@ def make_repeated_values(seed: int) -> Case:
     )
 
 
-def decide_log(events: list[Op], level: str = "") -> bool | None:
-    """None if a group must have started late. The verifier's rule `group-skip` does not exclude that."""
-    from_start = [
-        replace(op, value=dict.fromkeys(op.value, 0)) if op.f == "subscribe" and isinstance(op.value, list) else op
-        for op in events
-    ]
-    holds = broker.has_execution(events, level)
-    return None if holds and from_start != events and not broker.has_execution(from_start, level) else holds
-
-
 def make_log(seed: int) -> Case:
     system, checker = delivery.MODELS["kafka"]
     events = system(seed, seed % 2 / 20).events()
-    return Case(checker, Header(model="kafka"), events, decide_log)
+    return Case(checker, Header(model="kafka"), events, broker.has_execution)
 
 
 def make_watch(seed: int) -> Case:
@@ -155,7 +145,7 @@ def make_delivery_example(seed: int) -> Case:
     """A hand-written history. These have the anomalies that are rare in random ones."""
     history = read_history(EXAMPLES[seed % len(EXAMPLES)])
     header = history.header
-    holds = store.has_execution if header.model == "watch" else partial(decide_log, level=header.level)
+    holds = store.has_execution if header.model == "watch" else partial(broker.has_execution, level=header.level)
     return Case(delivery.MODELS[header.model][1], header, list(history.events), holds)
 
 

@@ -5,6 +5,7 @@ from functools import partial
 from itertools import permutations, product
 
 import pytest
+from msgspec.structs import replace
 
 from splitbrain.checkers.certificates import GaveUpError, invariants, log_anomalies, total_queue, watches
 from splitbrain.checkers.certificates.counters import CounterClaim
@@ -14,6 +15,7 @@ from splitbrain.checkers.certificates.sequential import verify_sequential
 from splitbrain.checkers.certificates.transaction_edges import EdgeRules
 from splitbrain.checkers.certificates.transaction_facts import TxnHistory
 from splitbrain.checkers.certificates.transaction_levels import LEVELS
+from splitbrain.checkers.certificates.transaction_orders import list_order_problems
 from splitbrain.history.op import NEMESIS
 from splitbrain.verdicts.verdict import Anomaly, Verdict
 from tests.support.handwritten import around, build, call
@@ -85,6 +87,8 @@ LOGS = [  # the claims are about the message a, the other message b, and offset 
     (around(send(b=1), send(a=0)), ""),
     (send(a=0) + JOIN + poll(b=1), "group-skip"),
     (send(a=2) + JOIN + poll(b=1), ""),
+    (send(a=0) + call("subscribe", ["k"], key="g") + poll(b=1), ""),  # the group may have started there
+    (send(a=1) + call("subscribe", ["k"], key="g") + poll(c=0) + poll(b=2), "group-skip"),
     (send(a=0) + JOIN + poll(a=0) + poll(b=1), ""),
     (send(a=0) + JOIN + call("commit", {"k": 0}) + poll(b=1), "group-skip"),
     (send(a=0) + JOIN + call("commit", {"k": 1}) + poll(b=1), ""),
@@ -404,3 +408,22 @@ def test_an_addition_that_overlaps_one_of_two_reads_may_lie_between_them_or_not(
     ops = {op.invoke: op for op in operations(build(events))}
     claim = CounterClaim({"from": first_read, "to": max(ops)}, ops, [], ops[max(ops)], 0)
     assert set(filter(claim.shows, ("counter-few", "counter-excess"))) == true
+
+
+def test_inconsistent_versions_do_not_prove_durability():
+    events = write(1, version=(1, 1)) + write(2, version=(1, 2)) + read(1, version=(1, 2))
+    assert not confirms(verify_durability, events, keys=[{"key": "k", "by": "versions", "final": 4}])
+
+
+@pytest.mark.parametrize(
+    ("certificate", "seen", "holds"),
+    [
+        ({"level": "strong-session-serializable", "order": [0, 1, 4]}, 1, True),
+        ({"level": "strong-session-serializable", "order": [0, 4, 1]}, None, False),
+        ({"level": "causal", "commits": [0, 1, 4]}, None, False),
+    ],
+)
+def test_a_transaction_follows_all_overlapping_predecessors_in_its_session(certificate, seen, holds):
+    events = around(call("txn", [["w", "x", 1]]), call("txn", [["w", "y", 1]])) + call("txn", [["r", "y", seen]])
+    facts = TxnHistory(build([replace(event, session="s") for event in events], model="transactions"))
+    assert any(list_order_problems(facts, certificate)) != holds
