@@ -232,9 +232,18 @@ class LogPattern:
 
 
 def _find_message(following: Iterable[bytes]) -> bytes:
-    """Return the message of a crash report from the lines below its first: Rust's panic, or Python's exception."""
-    message = next((line for line in following if not PYTHON_TRACEBACK.match(line)), b"")
-    return b"" if message.startswith(NOTE_PREFIX.encode()) else message
+    """Return the message below the first line of a crash report: Rust's panic, or Python's last chained exception."""
+    message = b""
+    expects_message = True
+    for line in filter(bytes.strip, following):
+        if line.startswith((b"During handling of the above", b"The above exception")):
+            expects_message = True
+        elif not expects_message or line.startswith(NOTE_PREFIX.encode()):
+            break
+        elif not PYTHON_TRACEBACK.match(line):
+            message = line
+            expects_message = False
+    return message
 
 
 def _find_exempt_lines(path: Path, matcher: _CrashMatcher, allowed_exits: Collection[int]) -> list[range]:

@@ -465,6 +465,7 @@ def test_damage_exempts_only_the_crash_reports_that_name_it(tmp_path, report):
     [
         ["thread 'a' panicked at src/wal.rs:7:1:"],
         ["Exception in thread a:", "Traceback (most recent call last):", '  File "db.py"'],
+        ["Exception in thread a:", "  File", "KeyError: 1", "", "During handling of the above exception", "", "  File"],
     ],
 )
 def test_crash_reports_are_distinguished_by_the_message_below_their_first_line(tmp_path, head):
