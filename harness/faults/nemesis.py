@@ -387,9 +387,9 @@ def _with_crash_point(completion: Op, runner: FaultRunner, trigger_node: str | N
         return completion
     assert runner.active is not None
     crash_point = trigger.describe()
-    detail = f"{runner.active['detail']}, {crash_point}"
     if runner.active["nodes"] != [trigger_node]:
-        detail += f" on {trigger_node}"
+        crash_point += f" on {trigger_node}"
+    detail = f"{runner.active['detail']}, {crash_point}"
     fields = {"crash_point": crash_point, "detail": detail}
     runner.active |= fields
     return replace(completion, value={**completion.value, **fields})

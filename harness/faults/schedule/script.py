@@ -686,7 +686,9 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
             is_successor = bool(leaders) and state.leader not in leaders
             if state.stage == "in force" and state.elected_ns is None and is_successor:
                 states[index] = replace(state, elected_ns=now_ns)
-                if state.began_ns is not None and self.faults[index].until in ("elected", "served"):
+                until = self.faults[index].until
+                is_leader_lagging = until == "lagged" and state.node == state.leader
+                if state.began_ns is not None and (until in ("elected", "served") or is_leader_lagging):
                     pace = pace.with_election(now_ns - state.began_ns)
         is_guessed = is_guess(leader_event)
         return replace(

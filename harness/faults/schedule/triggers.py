@@ -82,6 +82,7 @@ class TriggerWatch:
         self._now_ns = now_ns
         self._observed: ObservesNodes | None = None
         self._nodes: frozenset[str] = frozenset()
+        self._partitions: set[int] = set()  # the indexes of those that have begun, and are not healed
         self._is_over = False
 
     def begin(self, cluster: Cluster) -> None:
@@ -103,13 +104,18 @@ class TriggerWatch:
         return any(trigger.event == ELECTED or trigger.node == "leader" for trigger in triggers)
 
     def on_history_event(self, op: Op) -> None:
-        """Count a history event if it is a successful client operation, or names a leader that no log announces."""
+        """Count successful client operations and leaders that no log announces, and track the active partitions."""
         if op.process == NEMESIS and op.f == LEADER_SEEN and op.value["known_by"] != "log":
             if self.leader is None:
                 self.leader = op.value["node"]  # it has been the leader since before the main phase
             self.note_leader(op.value["node"])
         if self._triggers and op.type == "ok" and op.process != NEMESIS:
             self._count_event(ACKNOWLEDGED, op.node or "")
+        if op.process == NEMESIS and isinstance(op.value, dict) and "planned" in op.value:
+            if op.starts and op.type == "invoke" and find_fault(op.starts).is_partition:
+                self._partitions.add(op.value["planned"])
+            elif (op.starts and op.type == "fail") or (op.stops and op.type == "ok"):
+                self._partitions.discard(op.value["planned"])
 
     def on_node_event(self, node: str, event: str, text: str) -> None:
         """Count an event of a node.
@@ -175,7 +181,8 @@ class TriggerWatch:
         if kind.is_plain_crash:
             self._observed.crash_now(node, power=kind.loses_unsynced)
             return True
-        if kind.is_partition and fault.links is not None:
+        # During another partition, the nemesis may never get to record this one.
+        if kind.is_partition and fault.links is not None and not self._partitions:
             ends = chain.from_iterable(fault.links)
             if self._nodes.issuperset(ends):  # only the nemesis can resolve a role, such as "leader"
                 self._observed.block_links_now(fault.links)

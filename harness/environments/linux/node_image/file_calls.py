@@ -116,7 +116,6 @@ def watch(path: str, points: dict[str, Any]) -> list[str]:
         state["points"] = points
         held = [point for point in state["held"] if point in points]
         state["held"] = held
-        state["due"] = {file: point for file, point in state["due"].items() if point in points}
     return held
 
 
@@ -259,7 +258,8 @@ def record_call(state: dict[str, Any], call: FileCall, when: str) -> str | None:
         state["known"].append(name)
     holding_point: str | None = None
     if (call.event, when) == ("sync", "before"):
-        holding_point = state["due"].pop(call.file, None)
+        due = state["due"].pop(call.file, None)
+        holding_point = due if due in state["points"] else None
     for point, trigger in state["points"].items():
         awaits_sync = trigger["when"] == "next-sync"
         awaited = (trigger["event"], "after" if awaits_sync else trigger["when"])
@@ -273,7 +273,8 @@ def record_call(state: dict[str, Any], call: FileCall, when: str) -> str | None:
         if matches < trigger["count"]:
             continue
         if awaits_sync:
-            state["due"].setdefault(call.file, point)
+            if state["due"].get(call.file) not in state["points"]:
+                state["due"][call.file] = point
         elif holding_point is None:
             holding_point = point
     if holding_point is not None:

@@ -214,6 +214,13 @@ def test_a_crash_point_can_wait_for_the_first_sync_after_its_call(tmp_path):
     watch(path, {})
     assert call("sync") == [None, None]
 
+    # The call is remembered while the point is disarmed.
+    watch(path, {"0": point})
+    call("truncate")
+    watch(path, {})
+    watch(path, {"0": point})
+    assert call("sync") == ["0", None]
+
 
 def test_the_filter_in_containers_reports_the_calls_that_the_tracer_follows():
     reported = re.findall(r"REPORT(?:_OPEN)?\(SYS_(\w+)", (DIRECTORY / "traced.c").read_text())
@@ -419,3 +426,10 @@ def test_a_restart_does_not_wait_for_a_crash_point_whose_server_another_fault_ha
             assert [op.f for op in announced] == expected
 
     run_virtual(main())
+
+
+def test_a_crash_of_all_nodes_names_the_one_that_reached_the_crash_point():
+    crash = PlannedFault(kind="kill", duration_s=0.1, target="all", after=Trigger("sync", "n2"))
+    fields = {"nodes": 3, "time_limit_s": 1.0, "quiet_s": 0.2, "rate": 40.0, "seed": 1, "faults": [crash]}
+    [fault] = execute_in_scratch(prepare_test(fields)).result.faults
+    assert fault.crash_point.endswith(" on n2")

@@ -251,3 +251,11 @@ def test_the_failover_schedule_never_stalls(skew, monkeypatch):
         planned = [fault for fault in faults if fault.scenario == scenario]
         windows = FakeCluster(election_s=0.3).run(planned, 30.0)
         assert [window.stop_ns is not None for window in windows] == [True] * len(planned), scenario
+
+
+def test_a_fault_that_waits_for_writes_measures_the_election():
+    lag = PlannedFault(kind="kill", target="leader", scenario="one", duration_s=0.0, until="lagged", writes=10)
+    pause = PlannedFault(kind="pause", scenario="two", duration_s=3.0)
+    kill = PlannedFault(kind="kill", scenario="two", cue="suspected", duration_s=0.1)
+    _, paused, killed = FakeCluster(election_s=1.0).run([lag, pause, kill], 60.0)
+    assert (killed.start_ns - paused.start_ns) / 1e9 == pytest.approx(1.0, abs=0.25)

@@ -119,3 +119,15 @@ def test_no_trigger_fires_after_the_main_phase():
     watch.end()
     cluster.listener("n1", "sync", "wal")
     assert announced == cluster.struck == []
+
+
+@pytest.mark.parametrize("is_healed", [False, True])
+def test_a_trigger_blocks_no_links_while_its_partition_must_wait_for_another(is_healed):
+    exact = PlannedFault(kind="partition", links=(("n1", "n2"),), after=Trigger("send"))
+    watch, cluster, announced = start_watch(PlannedFault(kind="partition"), exact)
+    watch.on_history_event(Op(process="nemesis", f="start-partition", value={"planned": 0}))
+    if is_healed:
+        watch.on_history_event(Op(process="nemesis", type="ok", f="stop-partition", value={"planned": 0}))
+    cluster.listener("n1", "send", "n2")
+    assert announced
+    assert bool(cluster.severed) == is_healed
