@@ -42,13 +42,13 @@ EXAMPLES: Final = """examples:
 COMMON: Final = {
     "what to test": ("--server", "--client", "--on", "--nodes", "--workload", "--check"),
     "load": ("--time-limit", "--concurrency", "--rate", "--seed"),
-    "faults": ("--nemesis", "--target", "--interval", "--fault-duration"),
+    "faults": ("--nemesis", "--target", "--interval", "--fault-duration", "--recovery-limit"),
     "runs and results": ("--runs", "--matrix", "--dry-run", "--json"),
 }
 """The options that --help shows, besides the system's."""
 WIDTH: Final = 80
 LABEL_WIDTH: Final = 23
-HELP_LINES: Final = 50
+HELP_LINES: Final = 52
 
 
 def build_parser(selection: Selection, defaults: Plan) -> Parser:

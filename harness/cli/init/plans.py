@@ -28,7 +28,7 @@ WHOLE_PASSWORD: Final = "$SPLITBRAIN_DB_PASSWORD"  # noqa: S105 - the name of a 
 INTERPRETERS: Final = {".py": "python3", ".mjs": "node"}
 """How a client program is started, by the suffix of its file. One in Go is compiled first."""
 RUN: Final = f"splitbrain run {PLAN_FILE}"
-HTTP_PORTS: Final = (80, 3000, 4000, 5000, 8000, 8080, 8081, 8888, 9000)
+HTTP_PORTS: Final = (80, 3000, 4000, 5000, 7379, 8000, 8080, 8081, 8888, 9000)
 TOOLS: Final = re.compile(r"admin|grafana|prometheus|jaeger|mailhog|minio|-(exporter|express|ui|commander)$")
 """Images that serve HTTP, but are not the user's application."""
 CACHES: Final = re.compile(r"cache|varnish|hazelcast|dragonfly")

@@ -425,3 +425,8 @@ def test_a_lone_surrogate_in_edn_is_rejected_with_its_line(written, tmp_path, ca
 def test_a_number_that_is_too_large_is_rejected_with_its_limit(options, message, capsys):
     assert main(["run", "--dry-run", *options]) == 254
     assert message in capsys.readouterr().err
+
+
+def test_the_short_help_of_run_has_the_recovery_limit(capsys):
+    main(["run", "--help"])
+    assert "  --recovery-limit " in capsys.readouterr().out

@@ -228,3 +228,8 @@ def test_nothing_is_written_through_a_link() -> None:
     PLAN.symlink_to("elsewhere")
     assert main(["init"]) != 0
     assert not Path("elsewhere").exists()
+
+
+def test_webdis_is_a_web_service() -> None:
+    options = init("  web: {image: nicolas/webdis, ports: ['7379:7379']}\n  db: {image: redis}")
+    assert (options["call"], options["hit"]) == ("web:7379", "db")

@@ -211,7 +211,7 @@ def test_a_dry_run_without_an_engine_prints_the_plan_and_fails(capsys: Output, m
 def test_the_help_is_short_and_states_the_defaults_that_a_dry_run_prints(system: str, capsys: Output) -> None:
     short = read_help(capsys, f"{system} --help")
     lines = short.splitlines()
-    assert len(lines) <= 54 or system == "custom", "only the help for one's own server has all its options"
+    assert len(lines) <= 56 or system == "custom", "only the help for one's own server has all its options"
     assert max(map(len, lines)) <= 80
     assert lines[2] == "examples:"
     assert "\n  --server CMD " in short
