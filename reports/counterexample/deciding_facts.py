@@ -47,11 +47,25 @@ def list_deciding_facts(
             " that open, record it as info."
         )
 
+    if not history.header.plan:
+        yield from _describe_recording_errors(decisive, changes)
+
     if example.anomaly and "asked" in example.anomaly.certificate:
         yield from _describe_session_fields(example, history)
 
     if not any(call.index < decisive.response for call in sources):
         yield from _describe_start(example, kind, history.header)
+
+
+def _describe_recording_errors(decisive: ClientCall, changes: Sequence[ClientCall]) -> Iterator[str]:
+    """Point out results that the client may have recorded in the wrong form."""
+    increments = [call for call in changes if call.f == "increment" and call.status == "ok"]
+    if increments and all(call.result == call.argument for call in increments):
+        yield "The result of an increment is the new count. If it only repeats the amount, add --names add=increment."
+    elements = decisive.result if isinstance(decisive.result, list | tuple) else [decisive.result]
+    numbers = [call.argument for call in changes if type(call.argument) is int and str(call.argument) in elements]
+    if decisive.is_read and numbers:
+        yield f'The read returned the string "{numbers[0]}", which is not the number {numbers[0]}.'
 
 
 def _describe_session_fields(example: AnomalyExample, history: History) -> Iterator[str]:

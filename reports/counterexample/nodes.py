@@ -228,7 +228,12 @@ def _find_roles(events: Sequence[LogEvent], outages: Sequence[NodeFault], end_ns
         if stop_ns > start_ns:
             is_ambiguous = change.is_time_ambiguous or (next_change is not None and next_change.is_time_ambiguous)
             yield RoleSpan(
-                state=state, start_ns=start_ns, stop_ns=stop_ns, generation=generation, is_time_ambiguous=is_ambiguous
+                state=state,
+                start_ns=start_ns,
+                stop_ns=stop_ns,
+                generation=generation,
+                is_time_ambiguous=is_ambiguous,
+                is_inferred=change.is_inferred,
             )
 
 

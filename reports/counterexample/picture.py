@@ -392,7 +392,8 @@ def _draw_node(row: NodeRow, axis: Axis, glyphs: Glyphs) -> _TextRow:
         left = axis.column(role.start_ns)
         right = line.width if role.stop_ns >= last_ns else axis.column(role.stop_ns)
         line.fill(left, right, getattr(glyphs, role.state), role.state)
-        line.write_label(left, right, _ROLE_LABELS[role.state], role.state)
+        labels = (" leader? ",) if role.is_inferred and role.state == "leader" else _ROLE_LABELS[role.state]
+        line.write_label(left, right, labels, role.state)
     for role in row.roles:  # a generation that is shorter than a column still shows
         if role.state == "leader" and first_ns <= role.start_ns <= last_ns:
             line.write(axis.column(role.start_ns), glyphs.leader, role.state)

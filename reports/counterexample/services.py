@@ -11,9 +11,14 @@ from splitbrain.base.words import name_services
 from splitbrain.reports.counterexample.structure import AnomalyGroup, Counterexample
 
 
+def find_services(counterexample: Counterexample) -> dict[str, str]:
+    """Return the service of each node that has one."""
+    return {row.node: row.service for row in counterexample.nodes if row.service}
+
+
 def with_service_names(counterexample: Counterexample) -> Counterexample:
     """Replace nodes by their services; unchanged if the plan has none."""
-    services = {row.node: row.service for row in counterexample.nodes if row.service}
+    services = find_services(counterexample)
     if not services:
         return counterexample
 

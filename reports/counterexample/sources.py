@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from splitbrain.history import History
 from splitbrain.history.op import Version
-from splitbrain.observations.servers import Overrun
+from splitbrain.observations.servers import Overrun, ServerExit
 from splitbrain.reports.counterexample.structure import LogLine
 
 CheckPrefix = Callable[[int], Collection[str]]
@@ -52,6 +52,7 @@ class CounterexampleSources:
         events: The events in the nodes' logs, by time.
         tried: What experiments showed about the cause, as sentences.
         slow_stops: The stops that ended with a kill.
+        exits: The programs that exited by themselves.
         check_prefix: Checks the history before an event again, and returns the names of its anomalies.
     """
 
@@ -59,4 +60,5 @@ class CounterexampleSources:
     events: Sequence[LogEvent] = ()
     tried: Sequence[str] = ()
     slow_stops: Sequence[Overrun] = ()
+    exits: Sequence[ServerExit] = ()
     check_prefix: CheckPrefix = lambda _index: ()

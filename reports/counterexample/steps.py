@@ -28,6 +28,7 @@ import numpy as np
 from splitbrain.base.words import format_count, join_words
 from splitbrain.history import Operations
 from splitbrain.history.operations import OK
+from splitbrain.observations.servers import ServerExit
 from splitbrain.observations.upgrades import NEW, OLD
 from splitbrain.reports.counterexample.calls import ClientCall, describe_call, format_call_value, read_call
 from splitbrain.reports.counterexample.context import Context, is_active_during
@@ -36,7 +37,7 @@ from splitbrain.reports.counterexample.faults import count_by_type, describe_fau
 from splitbrain.reports.counterexample.nodes import fault_at, role_at
 from splitbrain.reports.counterexample.sources import LogEvent
 from splitbrain.reports.counterexample.structure import Form, LogLine, NodeRow, RoleSpan, Step
-from splitbrain.reports.text import format_pause, format_time
+from splitbrain.reports.text import format_pause, format_time, sanitize
 from splitbrain.verdicts.result import FaultEvidence
 
 STEPS_MAX: Final = 9
@@ -48,6 +49,7 @@ _GROUP_PHRASES: Final = {  # the noun for one event of a form, and the word befo
     "election": ("leader change", "to"),
     "deletion": ("log truncation", "on"),
     "snapshot": ("snapshot transfer", "to"),
+    "exit": ("exit", "on"),
     "restart": ("restart", "of"),
     "upgrade": ("upgrade", "of"),
 }
@@ -104,6 +106,7 @@ class StepBuilder:
     example: AnomalyExample
     context: Context | None
     events: Sequence[LogEvent]
+    exits: Sequence[ServerExit]
     nodes: Mapping[str, NodeRow]
     names: Mapping[int, str]
     injected_ns: Mapping[str, int]
@@ -129,9 +132,15 @@ class StepBuilder:
         return [event for event in self.events if event.kind == "elected"]
 
     def _draft_context(self, context: Context) -> Iterator[_DraftStep]:
-        """Yield the faults, upgrades and elections, and what the nodes that served the operations have logged."""
+        """Yield the faults, exits, upgrades and elections, and the log events of the nodes that responded."""
         for fault in context.faults:
             yield self._draft_fault(fault)
+        for server_exit in self.exits:
+            noticed_ns = round(server_exit.noticed_s * 1e9)
+            if context.includes(noticed_ns) and server_exit.code is not None:
+                node = sanitize(server_exit.node)
+                text = f"The {sanitize(server_exit.program)} on {node} has exited."
+                yield _DraftStep(time_ns=noticed_ns, form="exit", text=text, nodes=(node,))
         for row in self.nodes.values():
             if len(row.versions) > 1 and context.includes(row.versions[1].start_ns):
                 yield _draft_upgrade(row)

@@ -110,6 +110,7 @@ def read_run_contents(
         events=events,
         tried=tuple(filter(None, (*experiments.recovery, *experiments.sentences, instruments))),
         slow_stops=() if servers is None else servers.find_overruns("stop"),
+        exits=() if servers is None else servers.exits or (),
     )
     return RunContents(sources=sources, history_error=history_error, logs=logs, origin=origin, clocks=clocks)
 

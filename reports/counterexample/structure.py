@@ -21,7 +21,9 @@ from splitbrain.reports.text import format_json
 from splitbrain.verdicts.fault_facts import Family
 from splitbrain.verdicts.result import GuaranteeRow
 
-Form = Literal["fault", "healed", "election", "deletion", "snapshot", "restart", "upgrade", "group", "operation"]
+Form = Literal[
+    "fault", "healed", "election", "deletion", "snapshot", "exit", "restart", "upgrade", "group", "operation"
+]
 State = Literal["leader", "replaced", "follower"]
 
 
@@ -135,6 +137,7 @@ class RoleSpan(msgspec.Struct, frozen=True, omit_defaults=True):
         start_ns, stop_ns: stop is the end of the run for the last span.
         generation: of its leadership, or of the leader that it follows; 0 when the log does not say.
         is_time_ambiguous: whether the node's skewed clock makes its start or its end ambiguous.
+        is_inferred: whether the harness guessed the leader, because the system does not name it.
     """
 
     state: State
@@ -142,6 +145,7 @@ class RoleSpan(msgspec.Struct, frozen=True, omit_defaults=True):
     stop_ns: int
     generation: int = 0
     is_time_ambiguous: bool = False
+    is_inferred: bool = False
 
 
 class NodeFault(msgspec.Struct, frozen=True, omit_defaults=True):

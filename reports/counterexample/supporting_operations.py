@@ -80,12 +80,24 @@ def _find_sources(operations: Operations, example: AnomalyExample) -> Iterator[C
         if is_decisive and not any(call.status == "fail" for call in changes):
             failed = (read_call(operations, row) for row in rows[operations.status[rows] == FAIL].tolist())
             doubtful = [call for call in failed if call.is_doubtful_failure and _may_show(read, call)]
+            if doubtful and doubtful[0].f in ("add", "increment") and isinstance(read.result, int):
+                excess = read.result - _sum_adds_before(read, operations, rows.tolist())
+                doubtful = [call for call in doubtful if min(0, excess) <= _get_amount(call) <= max(0, excess)]
             yield from doubtful[-1:] or ([] if sources else writes[-1:])
         if is_decisive and len(sources) == 1:
             changes += sources
             yield from sources
         elif not any(call in changes for call in sources):
             yield from [call for call in sources if any(map(call.overlaps, changes))][-1:]
+
+
+def _sum_adds_before(read: ClientCall, operations: Operations, rows: list[int]) -> float:
+    calls = (read_call(operations, row) for row in rows if operations.status[row] == OK)
+    return sum(_get_amount(call) for call in calls if call.response < read.index)
+
+
+def _get_amount(call: ClientCall) -> float:
+    return call.argument if not call.is_read and isinstance(call.argument, int | float) else 0
 
 
 def _list_writes_of(value: Any, operations: Operations, rows: list[int]) -> list[ClientCall]:

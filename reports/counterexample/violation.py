@@ -238,6 +238,7 @@ def _describe_example(
         example=example,
         context=context,
         events=sources.events,
+        exits=sources.exits,
         nodes=nodes,
         names=names,
         injected_ns=find_injections_ns(history.fault_events),

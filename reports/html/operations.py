@@ -69,6 +69,8 @@ def pack_operations(blobs: Blobs, history: History, marked: Iterable[int]) -> di
 
     first = 0 if timed else int(start.min(initial=0))
     last = int((start + np.maximum(duration, 0)).max(initial=0))
+    if timed:  # include the wait for recovery
+        last = max(last, history.last_ns // 1000)
     is_sparse = last > 100 * len(operations)  # more than 100 µs apart, on average
     unit = 10 if len(rows) > COARSE_ROWS and is_sparse else 1
     encoded_duration = np.where(duration < 0, 0, duration // unit + 1)  # 0: unknown

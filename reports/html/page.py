@@ -13,13 +13,14 @@ from typing import Any, Final
 
 from markupsafe import Markup, escape
 
-from splitbrain.base.words import format_count, format_number, join_words
+from splitbrain.base.words import format_count, format_number, join_words, name_services
 from splitbrain.history import History
 from splitbrain.interfaces.environment_kind import environment_traits
 from splitbrain.plan.plan import name_system
 from splitbrain.reports.counterexample import Counterexample
 from splitbrain.reports.counterexample.logs import UNTIMED, TimedLogLine
 from splitbrain.reports.counterexample.nodes import describe_versions
+from splitbrain.reports.counterexample.services import find_services
 from splitbrain.reports.counterexample.structure import AnomalyGroup, Step
 from splitbrain.reports.coverage import list_advice, list_met_requirements, list_undetectable_bugs
 from splitbrain.reports.html.clocks import plot_clocks
@@ -210,7 +211,7 @@ def _list_facts(content: Content) -> Iterator[tuple[str, str]]:
     if result.plan:
         yield "System", _summarize_system(result.plan)
     yield "Load", _summarize_load(result)
-    if result.faults or result.plan:
+    if result.faults or (result.plan and result.verdicts):
         yield "Faults", describe_faults(result)
     for row in content.counterexample.nodes:
         if row.versions:
@@ -230,7 +231,7 @@ def _summarize_system(plan: Mapping[str, Any]) -> str:
 
 
 def _summarize_load(result: Result) -> str:
-    text = format_count(result.counts.operations, "operation")
+    text = format_count(result.counts.operations, "operation") if result.verdicts else "operations not counted"
     if isinstance(result.plan.get("concurrency"), int):
         text = f"{format_count(result.plan['concurrency'], 'client')}, {text}"
     if result.duration_ns > 0:
@@ -447,11 +448,12 @@ def _describe_levels(verdicts: Sequence[Verdict], result: Result) -> dict[str, A
 def _describe_run(content: Content) -> dict[str, Any]:
     """Return the values for the sections on how the run was made and checked."""
     result = content.result
+    services = find_services(content.counterexample)
     return {
         "commands": content.commands,
         "versions": content.versions,
         "is_simulated": environment_traits(result.plan.get("on")).is_simulated,
-        "faults": [_describe_fault(number, fault) for number, fault in enumerate(result.faults[:FAULTS_MAX])],
+        "faults": [_describe_fault(number, fault, services) for number, fault in enumerate(result.faults[:FAULTS_MAX])],
         "faults_total": len(result.faults),
         "fault_summary": summarize_faults(result),
         "figure_names": FIGURES,
@@ -475,16 +477,16 @@ def _describe_checker(verdict: Verdict) -> dict[str, Any]:
     }
 
 
-def _describe_fault(number: int, fault: FaultEvidence) -> dict[str, Any]:
+def _describe_fault(number: int, fault: FaultEvidence, services: Mapping[str, str]) -> dict[str, Any]:
     return {
         "number": number,
-        "name": format_fault_name(fault),
+        "name": name_services(format_fault_name(fault), services),
         "start": f"{fault.start_ns / 1e9:.2f} s",
         "length": "never healed" if fault.stop_ns is None else format_duration(fault.stop_ns - fault.start_ns),
         "proven": fault.proven,
         "hit": describe_roles_and_phase(fault),
         "figures": format_figures(fault),
-        "evidence": [sanitize(sentence, NOTE_LIMIT) for sentence in fault.evidence[:EVIDENCE_MAX]],
+        "evidence": [name_services(sanitize(text, NOTE_LIMIT), services) for text in fault.evidence[:EVIDENCE_MAX]],
     }
 
 

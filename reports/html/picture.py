@@ -252,7 +252,8 @@ def _draw_node(row: NodeRow, axis: Axis) -> Iterator[Markup]:
         if extent := _clip(axis, role.start_ns, role.stop_ns):
             height = 2 if role.state == "follower" else BAR_PX
             yield _draw_rectangle(extent, y=middle - height / 2, height=height, rx=2, class_=role.state)
-            yield from _label_bar(_ROLE_LABELS[role.state], extent, f"on-{role.state}", y=middle + 4)
+            labels = ("leader?",) if role.is_inferred and role.state == "leader" else _ROLE_LABELS[role.state]
+            yield from _label_bar(labels, extent, f"on-{role.state}", y=middle + 4)
     for fault, extent in _clip_faults(row, axis):
         if fault.condition in IN_ROW:
             yield _draw_rectangle(extent, y=middle - BAR_PX / 2, height=BAR_PX, rx=2, class_=f"node-{fault.condition}")

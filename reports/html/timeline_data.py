@@ -6,16 +6,18 @@ Small things, such as faults and anomalies, become JSON. Operations, log lines a
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from splitbrain.base.words import name_services
 from splitbrain.history import History
 from splitbrain.history.op import Op
 from splitbrain.observations.faults import fault_windows
 from splitbrain.reports.counterexample import Counterexample
 from splitbrain.reports.counterexample.logs import UNTIMED, TimedLogLine
+from splitbrain.reports.counterexample.services import find_services
 from splitbrain.reports.counterexample.structure import LogLine
 from splitbrain.reports.html.linearizations import find_linearizations, pack_linearizations
 from splitbrain.reports.html.messages import NetworkMessage, pack_messages
@@ -89,7 +91,8 @@ def build_timeline_data(
     is_inconclusive = any(verdict.answer == "unknown" for verdict in result.verdicts)
     pack_linearizations(blobs, find_linearizations(history, broken_keys, is_inconclusive=is_inconclusive))
 
-    lines_by_fault = _list_fault_events(history, faults) if has_times(history.operations) else {}
+    services = find_services(counterexample)
+    lines_by_fault = _list_fault_events(history, faults, services) if has_times(history.operations) else {}
     fault_lines = [line for lines in lines_by_fault.values() for line in lines]
     timed_lines = [line for line in logs if line.kind != UNTIMED]
     _pack_logs(blobs, sorted([*timed_lines, *fault_lines], key=lambda line: line.time_ns))
@@ -98,7 +101,7 @@ def build_timeline_data(
     facts["columns"] = blobs.layout
     facts["nodes"] = msgspec.to_builtins(counterexample.nodes)
     facts["began_ms"] = None if wall_ns is None else wall_ns / 1e6
-    facts["faults"] = [_describe_fault(fault, lines_by_fault.get(fault.fault, ())) for fault in faults]
+    facts["faults"] = [_describe_fault(fault, lines_by_fault.get(fault.fault, ()), services) for fault in faults]
     facts["anomalies"] = msgspec.to_builtins(anomalies)
     facts["further"] = msgspec.to_builtins(further)
     return TimelineData(facts=facts, columns=blobs.text)
@@ -152,13 +155,13 @@ def list_examples(counterexample: Counterexample, numbered_anomalies: Sequence[N
     return [example, *anomalies]
 
 
-def _describe_fault(fault: FaultEvidence, lines: Sequence[TimedLogLine]) -> dict[str, Any]:
-    """Times are in microseconds, and "events" are indices in the history."""
+def _describe_fault(fault: FaultEvidence, lines: Sequence[TimedLogLine], services: Mapping[str, str]) -> dict[str, Any]:
+    """Describe a fault for the script. Times are in microseconds, and "events" are indices in the history."""
     return {
         "id": sanitize(fault.fault, NAME_LIMIT),
         "kind": sanitize(fault.kind, LABEL_LIMIT),
         "family": fault.facts.find_family(),
-        "name": format_fault_name(fault),
+        "name": name_services(format_fault_name(fault), services),
         "start": fault.start_ns / 1000,
         "stop": None if fault.stop_ns is None else fault.stop_ns / 1000,
         "proven": fault.proven,
@@ -166,7 +169,9 @@ def _describe_fault(fault: FaultEvidence, lines: Sequence[TimedLogLine]) -> dict
     }
 
 
-def _list_fault_events(history: History, faults: Sequence[FaultEvidence]) -> dict[str, list[TimedLogLine]]:
+def _list_fault_events(
+    history: History, faults: Sequence[FaultEvidence], services: Mapping[str, str]
+) -> dict[str, list[TimedLogLine]]:
     """Return the start and stop events of these faults as log lines, by fault id."""
     ids = {fault.fault for fault in faults}
     events = {op.index: op for op in history.fault_events}
@@ -174,11 +179,11 @@ def _list_fault_events(history: History, faults: Sequence[FaultEvidence]) -> dic
     for window in fault_windows(history.fault_events):
         if window.id in ids:
             indices = (window.certain_from, window.stop_index)
-            lines[window.id] = [_make_log_line(events[index]) for index in indices if index in events]
+            lines[window.id] = [_make_log_line(events[index], services) for index in indices if index in events]
     return lines
 
 
-def _make_log_line(op: Op) -> TimedLogLine:
+def _make_log_line(op: Op, services: Mapping[str, str]) -> TimedLogLine:
     """Turn a fault event into a line such as "start-partition: n1 | n2 n3, the link is cut"."""
     value = op.value if isinstance(op.value, dict) else {}
     where = value.get("detail") or " ".join(map(str, value.get("nodes") or ()))
@@ -186,6 +191,7 @@ def _make_log_line(op: Op) -> TimedLogLine:
     if not isinstance(evidence, list):
         evidence = [evidence]
     details = ", ".join(str(part) for part in (where, *evidence, op.error) if part)
+    details = name_services(details, services)
     log = LogLine(node="fault", file="", line=op.index, text=sanitize(f"{op.f}: {details}", NOTE_LIMIT))
     return TimedLogLine(time_ns=op.time or 0, log=log, kind="fault")
 

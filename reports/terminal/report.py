@@ -35,6 +35,7 @@ from splitbrain.interfaces.failover import find_failover
 from splitbrain.reports.counterexample import Counterexample
 from splitbrain.reports.counterexample.nodes import describe_versions
 from splitbrain.reports.counterexample.picture import ASCII, UNICODE, draw_counterexample, draw_run
+from splitbrain.reports.counterexample.services import find_services
 from splitbrain.reports.coverage import (
     list_advice,
     list_coverage_notes,
@@ -270,7 +271,7 @@ def _format_cause(counterexample: Counterexample, wrapper: _LineWrapper) -> list
 
 def _format_services(counterexample: Counterexample, wrapper: _LineWrapper) -> list[Text]:
     """List which service each node belongs to, if services have roles."""
-    services = {row.node: row.service for row in counterexample.nodes if row.service}
+    services = find_services(counterexample)
     clauses = [f"{node} is {name_services(node, services)}" for node in services]
     if not clauses:
         return []
@@ -378,7 +379,7 @@ class _ReportWriter:
 
     def _format_faults(self) -> list[Text]:
         result = self._result
-        if not result.plan and not result.faults:
+        if not result.faults and not (result.plan and result.verdicts):
             return []
         return self._wrapper.label("faults", describe_faults(result), max_lines=None)
 

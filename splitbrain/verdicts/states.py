@@ -19,6 +19,7 @@ from splitbrain.verdicts.verdict import Verdict, flatten_verdicts, results_by_gu
 
 State = Literal["held", "broken", "unknown"]
 IMPLIED: Final = "broken below"
+_IN_COMBINATION: Final = "with another one"
 
 
 class LevelState(NamedTuple):
@@ -74,11 +75,13 @@ def find_level_states(verdicts: Sequence[Verdict]) -> dict[str, LevelState]:
 
 
 def find_weakest_violated(verdicts: Sequence[Verdict]) -> list[str]:
-    """Return the violated levels that imply no other violated one."""
-    violated = {name for name, known in find_level_states(verdicts).items() if known.state == "broken"}
+    """Return the violated levels that imply no other violated one, except those that fail only in combination."""
+    states = find_level_states(verdicts)
+    violated = {name for name, known in states.items() if known.state == "broken"}
     violated.discard("durability")  # it is neither weaker nor stronger than the others
     levels = choose_lattice(verdicts)
-    return [level for level in levels if level in violated and violated.isdisjoint(levels[level])]
+    weakest = [level for level in levels if level in violated and violated.isdisjoint(levels[level])]
+    return [level for level in weakest if states[level].note != _IN_COMBINATION]
 
 
 def find_undecided(states: Mapping[str, LevelState]) -> Iterator[str]:
@@ -118,7 +121,7 @@ def _describe_damage(verdict: Verdict) -> str:
     if "anomalies" not in counts:
         if verdict.anomalies:
             return format_count(len(verdict.anomalies), "anomaly", "anomalies")
-        return "with another one"  # a session guarantee that would hold by itself
+        return _IN_COMBINATION  # a session guarantee that would hold by itself
     anomalies = format_number(counts.get("anomalies", 0))
     if "acknowledged_writes" in counts:
         plus = "+" if counts.get("lost_is_lower_bound") else ""  # "at least" would not fit

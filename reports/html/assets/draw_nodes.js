@@ -65,6 +65,7 @@ function drawRole(state, ctx, role, middle) {
     ctx.strokeRect(left + 0.75, middle - BAR / 2 + 0.75, right - left - 1.5, BAR - 1.5);
     text = "replaced";
   }
+  if (role.is_inferred) text += "?";
   if (role.is_time_ambiguous) text = `~ ${text}`;
   const textLeft = Math.max(left, gutter);
   drawText(ctx, text, textLeft + 5, middle + 0.5, right - textLeft - 8, isLeader ? palette["lead-ink"] : palette.bad);

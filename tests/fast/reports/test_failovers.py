@@ -56,3 +56,9 @@ def test_a_hunt_counts_its_failovers(capsys):
     main(["hunt", "leader.toml", "--runs", "2", "-w", "register"])
     for text in (capsys.readouterr().out, Path("store/hunt/latest/hunt.html").read_text()):
         assert re.search(r"\d\s+failover", text)
+
+
+def test_a_history_that_was_not_read_in_time_has_no_counts(capsys):
+    assert main(["run", "leader.toml", "--check-timeout", "0.000001"]) == 2
+    assert not re.search("faults +none", capsys.readouterr().out)
+    assert not re.search(r"\b0 operations", Path("store/latest/report.html").read_text())

@@ -16,6 +16,7 @@ from splitbrain.harness.analysis.analyze import analyze
 from splitbrain.harness.analysis.suites import suite_of
 from splitbrain.history import Header, History
 from splitbrain.history.op import FINAL_READS, LEADER_SEEN, NEMESIS, Op
+from splitbrain.observations.servers import ServerExit
 from splitbrain.reports.counterexample import Counterexample, CounterexampleSources, build_counterexample
 from splitbrain.reports.counterexample.calls import read_call
 from splitbrain.reports.counterexample.context import find_context_without_operations
@@ -24,7 +25,9 @@ from splitbrain.reports.counterexample.logs import COMMON_EVENTS, Origin, find_s
 from splitbrain.reports.counterexample.nodes import build_node_rows
 from splitbrain.reports.counterexample.picture import draw_counterexample
 from splitbrain.reports.counterexample.sources import LogEvent
-from splitbrain.reports.counterexample.structure import AnomalyGroup, LogLine
+from splitbrain.reports.counterexample.structure import AnomalyGroup, LogLine, NodeRow
+from splitbrain.reports.html import timeline_data
+from splitbrain.reports.html.page import Content, render_html
 from splitbrain.reports.html.picture import draw_counterexample as draw_for_page
 from splitbrain.verdicts.anomalies import find_kind
 from splitbrain.verdicts.result import FaultEvidence
@@ -501,3 +504,37 @@ def test_a_list_with_a_duplicate_shows_the_append_and_the_restart() -> None:
     steps = counterexample_steps(record(operations, "list-append"), [kill("n1", 500, 550)])
     assert [step.partition(" to ")[0] for step in steps[:3]] == ["p0 appends 1", "n1 is killed.", "n1 starts again."]
     assert len(steps) == 4
+
+
+def test_a_leader_that_was_inferred_is_drawn_with_a_question_mark() -> None:
+    guess = LogEvent(-1, node="n1", kind="elected", log=None, is_inferred=True)
+    counterexample = build(record(MISSED), events=[guess])
+    assert "leader?" in "".join(line.plain for line in draw_counterexample(counterexample, 80))
+    assert "leader?" in str(draw_for_page(counterexample))
+
+
+def test_a_server_exit_is_a_step() -> None:
+    history = record(MISSED)
+    result = analyze(history, suite_of(history.header), Budget(30.0))
+    exits = [ServerExit(node="n1", code=1, last_lines="", started_s=0, noticed_s=time_s) for time_s in (0.5, 9)]
+    counterexample = build_counterexample(result, CounterexampleSources(history, exits=exits))
+    assert [step.text for step in counterexample.moments] == [WRITE, "The server on n1 has exited.", READ]
+
+
+def test_the_timeline_continues_after_the_last_operation() -> None:
+    history = record(MISSED, final_reads_ms=5000)
+    result = analyze(history, suite_of(history.header), Budget(30.0))
+    assert timeline_data.build_timeline_data(result, build(history), history, (), (), None).facts["last"] == 5_000_000
+
+
+def test_the_faults_of_the_html_report_name_services(monkeypatch: pytest.MonkeyPatch) -> None:
+    logs = []
+    monkeypatch.setattr(timeline_data, "_pack_logs", lambda _blobs, lines: logs.extend(lines))
+    value = {"fault": "kill-1", "kind": "kill", "nodes": ["n4"], "proven": True}
+    start = Op(index=4, time=SECOND, process=NEMESIS, f="start-kill", value=value)
+    events = [*record(MISSED).events, start, msgspec.structs.replace(start, index=5, type="ok")]
+    history = History(Header(model="register"), events)
+    result = analyze(history, suite_of(history.header), Budget(30.0))
+    counterexample = msgspec.structs.replace(build(history), nodes=(NodeRow(node="n4", service="etcd"),))
+    assert "kill etcd" in render_html(Content(result, counterexample, history))
+    assert [line.log.text for line in logs] == ["start-kill: etcd"]
