@@ -551,7 +551,7 @@ def _need_the_whole_history(run: RecordedRun) -> Iterator[CoverageGap]:
 
 
 def _need_final_reads(run: RecordedRun) -> Iterator[CoverageGap]:
-    """A final read may be tried several times, and one success is enough."""
+    """Require each final read to succeed. It may be tried several times, and one success is enough."""
     operations = run.operations
     tried = set()
     answered = set()
@@ -563,7 +563,8 @@ def _need_final_reads(run: RecordedRun) -> Iterator[CoverageGap]:
                 answered.add(request)
     failed_count = len(tried - answered)
     if tried and not answered:
-        yield CoverageGap(f"None of the {failed_count:,} final reads succeeded.", ADVICE_LOOK_OR_WAIT)
+        advice = ADVICE_LOOK_OR_WAIT if np.any(run.served) else ADVICE_LOOK
+        yield CoverageGap(f"None of the {failed_count:,} final reads succeeded.", advice)
     elif failed_count:
         yield CoverageGap(f"{failed_count:,} of {len(tried):,} final reads never succeeded.", ADVICE_LOOK_OR_WAIT)
 

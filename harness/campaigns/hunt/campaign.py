@@ -258,6 +258,8 @@ class Hunt(Campaign):
         if self._is_simulated:  # its length is virtual time, which says little about how long it takes
             return length_s if left_s > 0 or is_first else None
         fitting_s = left_s - self._overhead_s
+        if is_first:  # each shard must measure the system before it makes long runs
+            fitting_s = min(fitting_s, length_s)
         if fitting_s >= SHORTEST_SHARE * length_s:
             return round(fitting_s, 3)
         if is_first:
@@ -359,7 +361,7 @@ class Hunt(Campaign):
         if problem is not None:
             self._add_problem(planned_run, result, problem)
         if outcome == "valid":
-            self._keep_common_gaps(facts)
+            self._keep_common_gaps(planned_run.number, facts)
         for rule, warning in facts.warnings.items():
             self._warnings.setdefault(rule, f"Run {planned_run.number}: {warning}")
         new_findings = self._add_findings(planned_run, result, facts, seconds)
@@ -382,6 +384,8 @@ class Hunt(Campaign):
         # Runs without faults have their own row, whose name does not occur in a history.
         if sample.faults == (NO_FAULTS,):
             return frozenset(sample.faults)
+        if self.swarm.plan.faults is not None:  # listed faults have a row for each type
+            return facts.took_effect | facts.kinds
         return facts.took_effect
 
     def _narrow_sample(self, sample: Sample, facts: HuntRunFacts) -> Sample:
@@ -439,11 +443,15 @@ class Hunt(Campaign):
                 run_number=planned_run.number, outcome=problem.outcome, reason=result.reason, run=run
             )
 
-    def _keep_common_gaps(self, facts: HuntRunFacts) -> None:
+    def _keep_common_gaps(self, number: int, facts: HuntRunFacts) -> None:
         """Keep only the coverage gaps and the untested guarantees that every valid run so far has had."""
         if self._common_gaps is None:
             self._common_gaps, self._missing = facts.limits, facts.missing
-        self._common_gaps = {rule: sentence for rule, sentence in facts.limits.items() if rule in self._common_gaps}
+        self._common_gaps = {
+            rule: sentence if sentence == self._common_gaps[rule] else f"{sentence} (Run {number}; the details vary.)"
+            for rule, sentence in facts.limits.items()
+            if rule in self._common_gaps
+        }
         self._missing = {name: advice for name, advice in self._missing.items() if name in facts.missing}
 
     def _add_findings(

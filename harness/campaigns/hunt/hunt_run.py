@@ -286,7 +286,8 @@ class HuntRun(PlannedRun[HuntRunFacts]):
         difference = ""
         if self.checks_determinism and outcome not in FAILED:
             difference = _describe_difference(finished, context)
-        recovery_gap = find_recovery_gap(finished)
+        has_ever_served = self.sample.cluster_has_served or finished.result.counts.ok > 0
+        recovery_gap = find_recovery_gap(finished) if has_ever_served else None
         facts = HuntRunFacts(
             violations=self._find_violations(finished),
             took_effect=frozenset(effective_faults),

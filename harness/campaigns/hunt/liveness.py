@@ -211,7 +211,9 @@ def _rerun(first: FinishedRun, restarter: _Restarter, context: WorkerContext) ->
     reruns_max = 1 if first.test.environment.is_simulated else REAL_RERUNS_MAX
     for number in range(1, reruns_max + 1):
         test = prepare_test(plan, base_image=first.test.base_image)
-        rerun = context.execute_extra(test, replaces_run=lambda run: _reproduces(first, run) or _has_other_bug(run))
+        rerun = context.execute_extra(
+            test, replaces_run=lambda run: _reproduces(first, run) or _has_other_bug(first, run)
+        )
         if rerun.result.interrupted:
             return Confirmation(is_interrupted=True)
         restarter.restart_if_hung(rerun)
@@ -224,7 +226,7 @@ def _rerun(first: FinishedRun, restarter: _Restarter, context: WorkerContext) ->
                 *_quote_lost_log_lines(first, rerun),
             )
             return Confirmation(sentences, rerun, limit_s)
-        if _has_other_bug(rerun):
+        if _has_other_bug(first, rerun):
             sentences = (why, f"Rerun {number} found this violation instead.", *_quote_lost_log_lines(first, rerun))
             return Confirmation(sentences, rerun, limit_s)
         if _has_served_to_the_end(rerun) and (took_s := _measure_wait_s(_list_required(rerun))) > waited_s:
@@ -235,7 +237,7 @@ def _rerun(first: FinishedRun, restarter: _Restarter, context: WorkerContext) ->
 
 
 def _reproduces(first: FinishedRun, rerun: FinishedRun) -> bool:
-    """The node may differ, since another one may be the leader."""
+    """Whether the same probe timed out again. The node may differ, since another one may be the leader."""
     probes = {result.probe for result in _list_timed_out(first)}
     return (
         any(result.probe in probes for result in _list_timed_out(rerun))
@@ -245,11 +247,12 @@ def _reproduces(first: FinishedRun, rerun: FinishedRun) -> bool:
     )
 
 
-def _has_other_bug(rerun: FinishedRun) -> bool:
-    """Whether a rerun has a violation that does not depend on the recovery limit, other than a log line."""
+def _has_other_bug(first: FinishedRun, rerun: FinishedRun) -> bool:
+    """Whether a rerun has a violation that the first run lacks, and that does not depend on the recovery limit."""
     counting = {finding.kind.name for finding in rerun.result.findings if finding.guaranteed is not False}
-    guarantees = {anomaly.guarantee for anomaly in rerun.anomalies() if anomaly.name in counting}
-    return bool(guarantees - {*LIMITED_GUARANTEES, LOG_PATTERN})
+    logged = {anomaly.identity for anomaly in first.anomalies() if anomaly.guarantee == LOG_PATTERN}
+    new = [anomaly for anomaly in rerun.anomalies() if anomaly.name in counting and anomaly.identity not in logged]
+    return any(anomaly.guarantee not in LIMITED_GUARANTEES for anomaly in new)
 
 
 def _quote_lost_log_lines(first: FinishedRun, rerun: FinishedRun) -> list[str]:

@@ -9,6 +9,7 @@ from dataclasses import replace
 from itertools import product
 from pathlib import Path
 
+import msgspec
 import pytest
 
 from splitbrain.archive import index
@@ -33,7 +34,8 @@ from splitbrain.harness.clients.choices import find_choices
 from splitbrain.harness.runs.execute import execute_in_scratch
 from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.observations.profile import Profile
-from splitbrain.plan.script import FileOperation
+from splitbrain.plan.script import FileOperation, PlannedFault, Trigger
+from splitbrain.reports.html.hunt_page import render_hunt
 from splitbrain.reports.terminal.hunt import format_summary
 from splitbrain.verdicts.hunt import NOT_RECOVERED
 from tests.support.campaigns import execute_runs_here, make_here, workers_here
@@ -333,8 +335,8 @@ def test_a_hunt_names_the_coverage_gaps_that_all_its_valid_runs_had(tmp_path):
         for number, sentences in limits.items()
     }
     report = run_hunt(Hunt(STORE, HuntOptions(runs=2)), results, tmp_path)
-    assert report.common_gaps == (limits[2]["audit"],)
-    assert f"In every valid run: {limits[2]['audit']}" in report.describe_gaps()
+    assert report.common_gaps == (f"{limits[2]['audit']} (Run 2; the details vary.)",)
+    assert f"In every valid run: {report.common_gaps[0]}" in report.describe_gaps()
     assert limits[2]["audit"] in format_summary(report)
 
 
@@ -584,3 +586,25 @@ def test_the_progress_says_why_a_traced_run_may_take_twice_as_long(monkeypatch):
     assert "is rerun without strace" in hunt.describe_progress(RunTally())
     hunt.add(planned_run, valid_result(planned_run))
     assert "strace" not in hunt.describe_progress(RunTally())
+
+
+def test_every_shard_begins_with_a_short_run():
+    for number in range(1, 7):
+        hunt = Hunt(custom_server_fields("serve {data}"), HuntOptions(), shard=Shard(number, 6))
+        assert hunt.next_run().plan.time_limit_s <= hunt.swarm.choose_length_s()
+
+
+def test_a_listed_crash_point_covers_its_fault_type(tmp_path):
+    crash = PlannedFault(kind="kill", duration_s=0.1, after=Trigger("sync"))
+    facts = HuntRunFacts(faults=1, took_effect=frozenset({crash.after.describe()}), kinds=frozenset({"kill"}))
+    results = {1: WorkerResult(outcome="valid", is_decided=True, facts=facts)}
+    report = run_hunt(Hunt({**STORE, "faults": [crash]}, HuntOptions(runs=1)), results, tmp_path)
+    assert report.describe_fault_coverage() == "1/1 fault types"
+
+
+def test_the_steps_of_a_shrunk_run_do_not_appear_under_the_faults_of_the_original(tmp_path):
+    report = run_hunt(Hunt(STORE, HuntOptions(runs=1)), {1: violation_result("lost-write")}, tmp_path)
+    for reduced in ("", "shrunk"):
+        finding = msgspec.structs.replace(report.findings[0], means="17 kills", reduced=reduced)
+        page = render_hunt(msgspec.structs.replace(report, findings=(finding,)), {})
+        assert (b"17 kills" in page) == (not reduced)

@@ -41,7 +41,9 @@ def hunt(monkeypatch, tmp_path):
         remaining = list(scripts)
 
         def resolve_next(plan, base_image):
-            service = Service(lifecycle=(lifecycle or Lifecycle()).with_options(plan.options), **remaining.pop(0))
+            script = dict(remaining.pop(0))
+            declared = script.pop("lifecycle", lifecycle or Lifecycle())
+            service = Service(lifecycle=declared.with_options(plan.options), **script)
             return build_test(plan, service)
 
         monkeypatch.setattr(hunt_run, "prepare_test", resolve_next)
@@ -174,3 +176,16 @@ def test_the_watchdog_allows_for_the_limit_of_a_rerun():
     watchdog.on_start(prepare_test(liveness.with_recovery_limit(PLAN, 900.0)).build_environment())
     watchdog.on_phase("recover")
     assert limits[0].seconds > 900
+
+
+def test_a_rerun_that_recovers_is_kept_if_only_it_has_a_crash_report(hunt):
+    result = hunt(read_only(), {}, {"lifecycle": Lifecycle(crash_log="ready")})
+    assert [broken.anomaly for broken in result.facts.violations] == ["log-line"]
+
+
+@pytest.mark.parametrize(("has_served", "outcome"), [(False, "untested"), (True, NOT_RECOVERED)])
+def test_only_a_cluster_that_has_served_can_fail_to_recover(hunt, has_served, outcome):
+    sample = hunt_run.Sample(cluster_has_served=has_served)
+    result = hunt({"error": lambda op, node, seconds: "denied"}, time_left_s=0.0, sample=sample)
+    assert result.facts.problem.outcome == outcome
+    assert has_served or "--quiet-period" not in result.reason
