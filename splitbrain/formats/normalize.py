@@ -250,8 +250,11 @@ def may_be_counts(operations: Sequence[tuple[Any, Any, Any]]) -> bool:
     """Whether the values of increments may be the counts that they returned. Each operation is (f, key, value)."""
     attempts = Counter(repr(key) for f, key, _ in operations if f == "increment")
     numbered = [(f, repr(key), value) for f, key, value in operations if type(value) is int]
-    are_reachable = all(value <= attempts[key] for _, key, value in numbered)
     values = [(key, value) for f, key, value in numbered if f == "increment"]
+    # A counter with several such values may have started just below the lowest.
+    value_counts = Counter(key for key, _ in values)
+    starts = {key: value - 1 for key, value in sorted(values, reverse=True) if value > 0 and value_counts[key] > 1}
+    are_reachable = all(value <= starts.get(key, 0) + attempts[key] for _, key, value in numbered)
     are_distinct = len(set(values)) == len(values)
     if len(numbered) == len(values):  # without reads, only counts could show a lost update
         return are_reachable and len(values) > len({key for key, _ in values})

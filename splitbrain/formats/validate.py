@@ -28,7 +28,7 @@ import msgspec
 from splitbrain.base import registry
 from splitbrain.base.deadline import with_deadline_checks
 from splitbrain.base.errors import PlanError
-from splitbrain.base.output import escape_line
+from splitbrain.base.output import escape_line, warn
 from splitbrain.formats.outcomes import AmbiguousResultError, OutcomeReader, is_plain
 from splitbrain.formats.repeated_names import find_other_names, find_repeated_name
 from splitbrain.history import shapes
@@ -116,6 +116,8 @@ def parse_header(fields: dict[str, Any]) -> Header:
     """
     header = _convert(fields, Header)
     check_header(header)
+    if unknown := sorted(fields.keys() - _HEADER_FIELDS):
+        warn(f"Ignored header fields: {_shorten(', '.join(unknown))}.")
     return header
 
 

@@ -86,7 +86,7 @@ def _needs_header(history: History, header: Header) -> bool:
     if header.splitbrain and ("cas" in failed or _has_unordered_times(history)):
         return True
     meaning = msgspec.structs.replace(
-        header, splitbrain=0, model="", workload="", plan="", source="", expected=None, fault_kinds={}
+        header, splitbrain=0, model="", workload="", source="", expected=None, fault_kinds={}
     )
     if meaning != Header() or header.model not in _EVIDENT_MODELS:
         return True

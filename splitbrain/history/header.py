@@ -17,7 +17,7 @@ EDN_HEADER: Final = b"; splitbrain header: "
 
 
 class Header(msgspec.Struct, frozen=True, omit_defaults=True):
-    """Metadata that determines how a history is interpreted. Unknown fields are ignored.
+    """Metadata that determines how a history is interpreted. Unknown fields only cause a warning.
 
     Attributes:
         splitbrain: The version of our format; 0 for a file from another tool.

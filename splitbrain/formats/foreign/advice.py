@@ -139,8 +139,10 @@ class _Draft:
         self._suggest(role, self._find_by_name(role))
 
     def suggest_function(self) -> None:
-        """Suggest the field whose values are names of operations."""
-        self._suggest("f", self._find_by_values(self._is_function))
+        """Suggest the field whose values are names of operations, and not only of reads."""
+        names = self._find_by_values(self._is_function)
+        only_reads = self._find_by_values(lambda word: word.lower() in ASKS)
+        self._suggest("f", [name for name in names if name not in only_reads])
         self.suggest_by_name("f")
 
     def suggest_type(self) -> None:

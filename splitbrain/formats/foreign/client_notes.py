@@ -15,6 +15,7 @@ from typing import Any, Final
 import msgspec
 
 from splitbrain.formats.fields import quote_name
+from splitbrain.formats.foreign import jepsen_kafka
 from splitbrain.formats.key_value import USUAL_FUNCTIONS
 from splitbrain.formats.validate import MODELS, WrittenEvent, find_functions
 from splitbrain.history.functions import WRITES
@@ -45,9 +46,12 @@ def remove_notes(
     # In a file of completions alone, an info is an indeterminate operation.
     if only_infos and any(event_type == "invoke" for _, event_type in kinds):
         skipped |= only_infos - _find_with_data(events, only_infos)
-    if not skipped:
+    counted = set(skipped)
+    if functions & jepsen_kafka.LEFT_OUT and jepsen_kafka.is_kafka(events, functions - skipped, model):
+        counted |= jepsen_kafka.LEFT_OUT  # that adapter needs them, and removes them itself
+    if not counted:
         return events, ()
-    counts = Counter(event.f for event in events if event.is_client() and event.f in skipped)
+    counts = Counter(event.f for event in events if event.is_client() and event.f in counted)
     listed = ", ".join(f"{count:,} of {quote_name(f)}" for f, count in sorted(counts.items()))
     kept = [event for event in events if not event.is_client() or event.f not in skipped]
     return kept, (f"Skipped events that do not affect the data: {listed}.",)

@@ -28,13 +28,13 @@ from splitbrain.history.op import encode_canonical
 NOT_RECORDED: Final = "not recorded"
 """The `seeks_to_beginning` of events from the text files, which leave that field out."""
 _CRASH: Final = "crash"
-_LEFT_OUT: Final = frozenset({_CRASH, "debug-topic-partitions"})
+LEFT_OUT: Final = frozenset({_CRASH, "debug-topic-partitions"})
 _WITH_MICRO_OPS: Final = ("send", "poll", "txn")
 
 
 def is_kafka(events: Sequence[WrittenEvent], functions: Set[str], model: str) -> bool:
     """Whether this is a history of logs, and in Jepsen's form rather than ours."""
-    if model not in ("", "kafka") or not functions <= {*MODELS["kafka"], *_LEFT_OUT}:
+    if model not in ("", "kafka") or not functions <= {*MODELS["kafka"], *LEFT_OUT}:
         return False
     first_micro_ops = find_first_micro_ops(events, _WITH_MICRO_OPS)
     if not model and not any(micro_op[0] in ("send", "poll") for micro_op in first_micro_ops):
@@ -43,7 +43,7 @@ def is_kafka(events: Sequence[WrittenEvent], functions: Set[str], model: str) ->
 
 
 def _is_in_jepsens_form(event: WrittenEvent) -> bool:
-    if event.f in _LEFT_OUT or event.rebalance_log is not None:
+    if event.f in LEFT_OUT or event.rebalance_log is not None:
         return True
     if event.f == "assign":
         return isinstance(event.value, list)
@@ -64,7 +64,7 @@ def translate(events: Sequence[WrittenEvent]) -> list[WrittenEvent]:
         if has_new_client or may_seek:
             reset = replace(event, f="assign", value={})  # the process gives up its positions
             translated += [replace(reset, type="invoke"), replace(reset, type="ok")]
-        if event.f not in _LEFT_OUT:
+        if event.f not in LEFT_OUT:
             translated.append(replace(event, value=_translate_value(event)))
     return translated
 
