@@ -67,7 +67,7 @@ from splitbrain.checkers.sessions.models import MODELS
 from splitbrain.checkers.sessions.obligations import count_obligations
 from splitbrain.checkers.sessions.trace import ReadTrace
 from splitbrain.history import History
-from splitbrain.verdicts.verdict import Anomaly, Answer, Verdict, results_by_guarantee
+from splitbrain.verdicts.verdict import NO_READS_CHECKED, Anomaly, Answer, Verdict, results_by_guarantee
 
 _STATEMENTS: Final = {
     RYW: "each read reflects the earlier writes of its session",
@@ -263,8 +263,7 @@ class _SessionCheck:
         caveat = ""
         # A read of a register shows only one write, so only these two can make it wrong.
         if RYW not in self.rules and MR not in self.rules and not trace.accesses.is_collection[trace.keys].any():
-            summary += " Add monotonic-reads to check the order in which other sessions see the writes."
-            caveat = "no reads were checked"
+            caveat = NO_READS_CHECKED
         parts = tuple(map(_build_valid_part, self.part_names))
         return self._verdict("valid", summary, parts=parts, certificate=certificate, caveat=caveat)
 

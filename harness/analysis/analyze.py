@@ -74,7 +74,7 @@ def analyze(
 
 
 def _choose_extra_checkers(run: RunFacts | None) -> list[Checker]:
-    """Every history gets statistics. Availability matters only if a run has faults, or limits to check."""
+    """Choose the checkers of statistics and logs, and of availability if a run has faults or thresholds."""
     if run is None:
         return [Statistics()]
     thresholds = run.plan.thresholds

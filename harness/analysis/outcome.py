@@ -154,7 +154,7 @@ def decide_for_search(result: Result) -> ExplainedOutcome:
 
 
 def _limit_row(row: GuaranteeRow, outcome: Outcome, *, lacks_evidence: bool) -> GuaranteeRow:
-    """No row claims more than the run as a whole has shown."""
+    """Downgrade a row that claims more than the run as a whole has shown."""
     if row.outcome == "violation" and outcome != "violation":  # as after a failure of the harness
         return replace(row, outcome="inconclusive")
     if row.outcome == "valid" and lacks_evidence:

@@ -82,6 +82,8 @@ def build_history_result(
     named: Sequence[str] = (),
 ) -> Result:
     """Build the result of a standalone history. Without a plan, it has no exemptions and no coverage requirements."""
+    if _lacks_final_reads(history) or (history.header.plan and history.truncated):
+        why_untested = "The history lacks the end of its run. The file is truncated, or the run did not finish."
     findings = count_findings(verdicts)
     decision = decide(verdicts, findings, failure, why_untested=why_untested, scope=Scope(named))
     result = build_result(history, verdicts, decision, title, faults)
@@ -255,9 +257,14 @@ def _find_early_end(history: History) -> tuple[bool, str]:
             return False, f"The run was stopped after {time_s:.1f} s: {op.value}"
         if op.f == INTERRUPTED:
             return True, f"The run was interrupted after {time_s:.1f} s. The verdict covers the operations up to then."
-    if history.header.plan and all(op.f != FINAL_READS for op in history.fault_events):
+    if _lacks_final_reads(history):
         return False, "The history ends before the final reads of its run. The verdict covers only this part."
     return False, ""
+
+
+def _lacks_final_reads(history: History) -> bool:
+    """Whether this is the history of a run, and ends before the final reads."""
+    return bool(history.header.plan) and all(op.f != FINAL_READS for op in history.fault_events)
 
 
 def _describe_final_reads(history: History) -> list[str]:

@@ -28,7 +28,7 @@ from splitbrain.verdicts.hierarchy import (
     level_of,
 )
 from splitbrain.verdicts.result import Finding, GuaranteeRow, RowOutcome
-from splitbrain.verdicts.verdict import Verdict
+from splitbrain.verdicts.verdict import NO_READS_CHECKED, Verdict
 
 if TYPE_CHECKING:
     from splitbrain.harness.health.recorded_run import RecordedRun
@@ -103,7 +103,7 @@ def _list_checked(verdicts: Sequence[Verdict], named: Sequence[str]) -> Iterator
             parts = {guarantee: part for part in verdict.parts for guarantee in part.guarantees}
         included = [name for name in named if name in parts or name in verdict.guarantees]
         for name in dict.fromkeys([*_name_rows(verdict, named), *included]):
-            yield name, replace(parts.get(name, verdict), obligations=verdict.obligations)
+            yield name, replace(parts.get(name, verdict), obligations=verdict.obligations, caveat=verdict.caveat)
 
 
 def _name_rows(verdict: Verdict, named: Sequence[str]) -> list[str]:
@@ -117,7 +117,7 @@ def _name_rows(verdict: Verdict, named: Sequence[str]) -> list[str]:
 
 
 def _gets_row(verdict: Verdict) -> bool:
-    """A check of the run itself, such as that of the logs, gets a row only if it did not pass."""
+    """Whether a verdict gets a row. A check of the run itself, such as of its logs, does only if it did not pass."""
     if verdict.answer == "valid":
         return bool(verdict.guarantees)
     return verdict.answer == "invalid" or verdict.role == "guarantee"
@@ -136,6 +136,9 @@ def _build_row(name: str, verdict: Verdict, findings: Sequence[Finding], run: Re
         return build("violation", detail + _describe_routing(name, run))
     if answer == "unknown":
         return build("inconclusive", verdict.reason or verdict.summary)
+    if verdict.caveat == NO_READS_CHECKED:
+        detail = "Not tested. No read of a register can violate it alone."
+        return build("untested", detail, "Add monotonic-reads to --check.")
 
     # A name that only stands for several guarantees, such as "sessions", needs each of them.
     for guarantee in [name] if name in verdict.obligations else verdict.obligations:
@@ -158,7 +161,7 @@ def _build_row(name: str, verdict: Verdict, findings: Sequence[Finding], run: Re
 
 
 def _describe_routing(name: str, run: RecordedRun | None) -> str:
-    """A user who gave only a URL may not expect that its clients read from replicas."""
+    """Say that sessions moved between nodes, if they did. A user who gave only a URL may not expect that."""
     if run is None or name not in OF_SESSIONS or not {"client", "read"} <= run.plan.options.keys():
         return ""
     has_moved = run.plan.workload == "session" and run.may_read_replicas and len(run.answering) > 1

@@ -48,6 +48,8 @@ SEARCH_INCOMPLETE: Final = "search_incomplete"
 """The name in `Verdict.counts` that is 1 if the checker stopped looking for further anomalies."""
 NO_OPERATION: Final = -1
 """The location of an anomaly that no operation shows, such as a crash."""
+NO_READS_CHECKED: Final = "no reads were checked"
+"""The `Verdict.caveat` of session guarantees that no read of the history could have violated."""
 MISSED_WRITES: Final = "missed_writes"
 """The name in `Verdict.counts` of the writes that reads missed, if that leaves open whether they were lost."""
 

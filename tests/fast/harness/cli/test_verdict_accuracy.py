@@ -6,6 +6,7 @@ import re
 import shlex
 from pathlib import Path
 
+import msgspec
 import pytest
 
 from splitbrain.base import registry
@@ -16,6 +17,7 @@ from splitbrain.harness.cli.check import _check
 from splitbrain.harness.publishing import html_reports
 from splitbrain.plan import Plan
 from splitbrain.verdicts.states import find_level_states
+from tests.support.handwritten import call
 
 FILE = "history.jsonl"
 
@@ -157,3 +159,97 @@ def test_an_untested_history_says_so_once(capsys):
     output = capsys.readouterr().out
     assert output.startswith("UNTESTED ?  None of the 1 operations succeeded\n")
     assert output.count("operations succeeded") == 1
+
+
+@pytest.fixture
+def check_lines(capsys):
+    """Check a file of these lines. Returns the exit code, and the output as one line."""
+
+    def check(lines, *arguments):
+        objects = [
+            {name: value for name, value in line.items() if name != "index"} for line in msgspec.to_builtins(lines)
+        ]
+        Path(FILE).write_bytes(msgspec.json.Encoder().encode_lines(objects))
+        code = main(["check", FILE, *arguments])
+        return code, " ".join("".join(capsys.readouterr()).split())
+
+    return check
+
+
+TWO_WRITES = call("write", 1) + call("write", 2)
+BACKWARD_READS = call("read", result=2, process=1) + call("read", result=1, process=1)
+
+
+def test_the_history_of_a_run_is_valid_only_if_it_reaches_the_final_reads(check_lines):
+    start = [{"splitbrain": 1, "model": "register", "plan": "abc"}, *TWO_WRITES, *call("read", result=2)]
+    assert check_lines([*start, {"process": "nemesis", "type": "info", "f": "final-reads"}])[0] == 0
+    assert check_lines(start + BACKWARD_READS)[0] == 1
+    assert check_lines(start)[0] == 2
+    main(["check", FILE, "--convert-to", "copy.edn"])
+    assert main(["check", "copy.edn"]) == 2
+
+
+@pytest.mark.parametrize("names", ["monotonic-writes", "writes-follow-reads", "monotonic-writes,writes-follow-reads"])
+def test_a_guarantee_that_no_read_of_a_register_can_violate_is_untested(check_lines, names):
+    events = call("write", 1) + call("read", result=1) + call("write", 2) + BACKWARD_READS
+    code, text = check_lines(events, "--check", names)
+    assert code == 2
+    assert "Add monotonic-reads" in text
+
+
+def test_guarantees_that_fail_only_together_are_not_each_the_weakest(check_lines):
+    _, text = check_lines(TWO_WRITES + BACKWARD_READS, "--check", "pram")
+    assert "monotonic-reads together with monotonic-writes" in text
+    assert "weakest" not in text
+
+
+def test_counts_are_not_read_as_amounts_if_the_counter_starts_above_zero(check_lines):
+    operations = [("increment", 101), ("increment", 102), ("read", 102)]
+    records = [
+        {"client": 0, "op": f, "value": value, "start": 2 * row, "end": 2 * row + 1}
+        for row, (f, value) in enumerate(operations)
+    ]
+    options = ["--model", "counter", "--initial", "100"]
+    assert check_lines(records, *options)[0] == 254
+    assert check_lines(records, *options, "--names", "output=value")[0] == 0
+
+
+def test_increments_that_may_echo_their_amounts_get_advice_that_works(check_lines):
+    lines = [{"model": "counter"}, *call("increment", 1), *call("increment", 1), *call("read", result=2)]
+    assert "--names add=increment" in check_lines(lines)[1]
+    assert check_lines(lines, "--names", "add=increment")[0] == 0
+
+
+def test_a_field_that_names_only_reads_is_not_suggested_as_the_operation(check_lines):
+    records = [
+        {"client": 0, "access": "read", "what": f, "value": 1, "start": 2 * row, "end": 2 * row + 1}
+        for row, f in enumerate(["store", "fetch", "fetch", "store"])
+    ]
+    assert "f=access" not in check_lines(records)[1]
+
+
+def test_an_unknown_header_field_gets_a_warning(check_lines):
+    assert (
+        "Ignored header fields: start_value." in check_lines([{"model": "register", "start_value": 1}, *TWO_WRITES])[1]
+    )
+
+
+def test_skipped_events_of_jepsens_kafka_tests_are_counted(check_lines):
+    events = call("send", [["send", 1, 7]], [["send", 1, [0, 7]]]) + call("crash", end="info")
+    assert "2 of crash" in check_lines(events)[1]
+
+
+def test_an_element_that_comes_back_as_a_string_is_pointed_out(check_lines):
+    _, text = check_lines(call("add", 1) + call("read", result=["1"]), "--model", "set-full")
+    assert 'the string "1", which is not the number 1' in text
+
+
+def test_a_counterexample_omits_a_failed_add_that_cannot_explain_the_count(check_lines):
+    failed = [event for amount in (5, 100, -1) for event in call("add", amount, end="fail", error="timeout")]
+    _, text = check_lines(call("add", 1) + failed + call("read", result=6), "--model", "counter")
+    assert "adds 5" in text
+
+
+def test_a_cas_that_wrongly_fails_is_not_said_to_precede_the_write(check_lines):
+    _, text = check_lines(TWO_WRITES + call("cas", [2, 3], end="fail"), "--fail-cas", "mismatch")
+    assert "failed a CAS from 2, although that was the current value" in text

@@ -77,7 +77,7 @@ def test_each_guarantee_shows_the_writes_that_a_failover_discards(check, tmp_pat
 def test_a_loss_that_violates_no_checked_guarantee_is_a_note(tmp_path):
     servers = Servers(election_s=4, serves_alone_s=2)
     result = run_servers(servers, tmp_path, check=["monotonic-writes"], rate=100, time_limit_s=9).result
-    assert (result.outcome, result.titles) == ("valid", ())
+    assert (result.outcome, result.titles) == ("untested", ())  # no read can violate that guarantee alone
     assert "acknowledged writes are gone" in result.notes[0]
 
 

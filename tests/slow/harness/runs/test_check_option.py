@@ -143,11 +143,6 @@ def test_no_report_passes_the_parts_of_an_untested_guarantee(name, tmp_path, cap
     assert passed.intersection(GUARANTEES) == {"linearizability"}
 
 
-def test_guarantees_about_writes_alone_say_that_no_read_was_checked(tmp_path, capsys):
-    main([*f"{SHORT} --check monotonic-writes,writes-follow-reads --json".split(), "--store", str(tmp_path)])
-    assert "No reads were checked." in json.loads(capsys.readouterr().out)["headline"]
-
-
 @pytest.mark.parametrize(("read", "may_read_replicas"), [("", True), ("--read primary", False)])
 def test_the_default_of_a_url_does_not_declare_that_only_the_primary_serves_reads(read, may_read_replicas):
     plan = parse(f"{CUSTOM.replace('redis', 'postgres')} {THREE} {read}").plan
