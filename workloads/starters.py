@@ -10,6 +10,7 @@ from __future__ import annotations
 import textwrap
 from collections.abc import Iterator
 from dataclasses import dataclass
+from pathlib import Path
 from string import Template
 from typing import Final
 
@@ -23,20 +24,19 @@ INTRODUCTION: Final = """A client program for the workload $workload (docs/refer
 Write `connect` and the function of each operation. Errors are classified for you: one in `connect` is "fail", since
 nothing was sent, and any later one is "info", since the operation may have happened. Return "fail" yourself only if
 your system reports that it had no effect. Never retry. Before each run, splitbrain checks the responses shown below."""
+TEMPLATES: Final = Path(__file__).with_name("templates")
 WIDTH: Final = 116
 
 
 @dataclass(frozen=True)
 class Language:
-    """The templates of one language.
+    """The parts that are inserted into the program of one language, which is in `templates/`.
 
     Attributes:
-        program: Has `$introduction`, `$functions` and `$table`.
         function, entry: One operation's function, and its line in the table. They have `$f` and `$name`.
         comment: The comment prefix.
     """
 
-    program: str
     function: str
     entry: str
     comment: str
@@ -49,50 +49,6 @@ PYTHON: Final = Language(
     return {"type": "fail", "error": "unsupported: $name is not written yet"}
 
 """,
-    program='''$introduction
-
-import json
-import socket
-import sys
-
-
-def connect(host, port, timeout_s):
-    """Return a connection of your driver, with this timeout and without retries."""
-    return socket.create_connection((host, port), timeout=timeout_s)
-
-
-$functions
-OPERATIONS = {
-$table
-}
-
-
-def perform(op, address):
-    host, _, port = address.rpartition(":")
-    try:
-        connection = connect(host.strip("[]"), int(port), op["timeout_ms"] / 1000)
-    except Exception as error:
-        return {"type": "fail", "error": f"refused: {error!r}"}
-    try:
-        return OPERATIONS[op["f"]](connection, op)
-    except Exception as error:
-        return {"type": "info", "error": f"unclear: {error!r}"}
-    finally:
-        connection.close()
-
-
-for line in sys.stdin:
-    op = json.loads(line)
-    if op["f"] == "open":
-        session = op
-        response = {"type": "ok", "operations": list(OPERATIONS)}
-    elif op["f"] in OPERATIONS:
-        node = op.get("node", session["node"])
-        response = {"node": node, **perform(op, session["addresses"][node])}
-    else:  # "setup" comes once, before all operations: create tables here
-        response = {"type": "fail", "error": "unsupported"}
-    print(json.dumps({"id": op["id"], **response}), flush=True)
-''',
 )
 JAVASCRIPT: Final = Language(
     comment="//",
@@ -101,135 +57,12 @@ JAVASCRIPT: Final = Language(
   return { type: 'fail', error: 'unsupported: $name is not written yet' }
 }
 """,
-    program="""$introduction
-import { once } from 'node:events'
-import { createConnection } from 'node:net'
-import { createInterface } from 'node:readline'
-
-// Returns a connection of your driver, with this timeout and without retries.
-async function connect(host, port, timeoutMs) {
-  const socket = createConnection({ host, port, signal: AbortSignal.timeout(timeoutMs) })
-  await once(socket, 'connect')
-  return socket.on('error', () => {})
-}
-
-$functions
-const OPERATIONS = {
-$table
-}
-
-async function perform(op, address) {
-  const [, host, port] = address.match(/^\\[?(.*?)\\]?:(\\d+)$$/)
-  let connection
-  try {
-    connection = await connect(host, Number(port), op.timeout_ms)
-  } catch (error) {
-    return { type: 'fail', error: `refused: $${error}` }
-  }
-  try {
-    return await OPERATIONS[op.f](connection, op)
-  } catch (error) {
-    return { type: 'info', error: `unclear: $${error}` }
-  } finally {
-    connection.destroy()
-  }
-}
-
-let session
-for await (const line of createInterface({ input: process.stdin })) {
-  const op = JSON.parse(line)
-  let response = { type: 'fail', error: 'unsupported' } // 'setup' comes once, before all operations: create tables then
-  if (op.f === 'open') {
-    session = op
-    response = { type: 'ok', operations: Object.keys(OPERATIONS) }
-  } else if (op.f in OPERATIONS) {
-    const node = op.node ?? session.node
-    response = { node, ...(await perform(op, session.addresses[node])) }
-  }
-  console.log(JSON.stringify({ id: op.id, ...response }))
-}
-""",
 )
 GO: Final = Language(
     comment="//",
     entry='\t"$f": $name,',
     function="""func $name(connection net.Conn, op Op) (Response, error) {
 \treturn Response{"type": "fail", "error": "unsupported: $name is not written yet"}, nil
-}
-""",
-    program="""$introduction
-package main
-
-import (
-\t"encoding/json"
-\t"net"
-\t"os"
-\t"time"
-)
-
-type Op struct {
-\tID        int
-\tF         string
-\tKey       string
-\tValue     json.RawMessage
-\tNode      string
-\tAddresses map[string]string
-\tTimeoutMs int `json:"timeout_ms"`
-}
-
-type Response map[string]any
-
-// connect returns a connection of your driver, with this timeout and without retries.
-func connect(address string, timeout time.Duration) (net.Conn, error) {
-\tconnection, err := net.DialTimeout("tcp", address, timeout)
-\tif err != nil {
-\t\treturn nil, err
-\t}
-\treturn connection, connection.SetDeadline(time.Now().Add(timeout))
-}
-
-$functions
-var operations = map[string]func(net.Conn, Op) (Response, error){
-$table
-}
-
-func perform(op Op, address string) Response {
-\tconnection, err := connect(address, time.Duration(op.TimeoutMs)*time.Millisecond)
-\tif err != nil {
-\t\treturn Response{"type": "fail", "error": "refused: " + err.Error()}
-\t}
-\tdefer connection.Close()
-\tanswer, err := operations[op.F](connection, op)
-\tif err != nil {
-\t\treturn Response{"type": "info", "error": "unclear: " + err.Error()}
-\t}
-\treturn response
-}
-
-func main() {
-\trequests, responses := json.NewDecoder(os.Stdin), json.NewEncoder(os.Stdout)
-\tvar session Op
-\tfor {
-\t\top := Op{Node: session.Node}
-\t\tif requests.Decode(&op) != nil {
-\t\t\treturn
-\t\t}
-\t\t// "setup" comes once, before all operations: create tables then.
-\t\tanswer := Response{"type": "fail", "error": "unsupported"}
-\t\tif op.F == "open" {
-\t\t\tsession = op
-\t\t\tnames := []string{}
-\t\t\tfor name := range operations {
-\t\t\t\tnames = append(names, name)
-\t\t\t}
-\t\t\tanswer = Response{"type": "ok", "operations": names}
-\t\t} else if operations[op.F] != nil {
-\t\t\tanswer = perform(op, session.Addresses[op.Node])
-\t\t\tanswer["node"] = op.Node
-\t\t}
-\t\tanswer["id"] = op.ID
-\t\tanswers.Encode(response)
-\t}
 }
 """,
 )
@@ -258,7 +91,8 @@ def format_starter(workload_name: str, suffix: str = ".py") -> str:
         functions.append(f"{comment}\n{Template(language.function).substitute(names)}")
         entries.append(Template(language.entry).substitute(names))
     introduction = Template(INTRODUCTION).substitute(workload=workload_name)
-    return Template(language.program).substitute(
+    program = (TEMPLATES / f"client{suffix}.in").read_text(encoding="utf-8")
+    return Template(program).substitute(
         introduction=_format_comment(language, introduction.splitlines()),
         functions="\n".join(functions),
         table="\n".join(entries),

@@ -214,3 +214,15 @@ def test_a_hunt_ends_at_a_faulty_program(tmp_path: Path, capfd: pytest.CaptureFi
         code = main([*words, "--client", f"{sys.executable} {tmp_path / 'client.py'}", "--store", str(tmp_path)])
     assert code == 254
     assert "do_read is not written yet" in " ".join(capfd.readouterr().err.split())
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(
+    ("suffix", "command"), [(".mjs", ["node"]), pytest.param(".go", ["go", "run"], marks=pytest.mark.go)]
+)
+def test_a_starter_in_another_language_runs(suffix: str, command: list[str], tmp_path: Path) -> None:
+    program = tmp_path / f"client{suffix}"
+    program.write_text(format_starter("register", suffix))
+    request = json.dumps({"id": 1, "f": "open", "node": "n1", "addresses": {}})
+    response = json.loads(subprocess.check_output([*command, program], input=request, text=True, timeout=300))
+    assert {"read", "write", "cas"} <= set(response["operations"])
