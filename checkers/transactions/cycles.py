@@ -28,7 +28,7 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from splitbrain.base.deadline import DeadlineExceeded, check_deadline, overtime
-from splitbrain.checkers.core.graphs import find_shortest_path, walk_topologically
+from splitbrain.checkers.core.graphs import find_shortest_path
 from splitbrain.checkers.transactions.dependencies import RT, RW, SO, THROUGH, WR, WW, WW_UNLESS_LOST, Edges
 from splitbrain.checkers.transactions.graph_arrays import list_real_time_edges, list_session_edges
 from splitbrain.checkers.transactions.table import Ints, TransactionTable
@@ -226,7 +226,7 @@ class _ComponentGraph:
     def _find_single_rw(self) -> list[CycleEdge]:
         """Find the rw edges that close a cycle without another rw. The other edges must be acyclic."""
         successors = [[edge.target for edge in edges if edge.kind != RW] for edges in self.edges_from]
-        order = list(walk_topologically(successors, ranks=range(len(successors))))
+        order = _sort_topologically(successors)
         position = {node: index for index, node in enumerate(order)}
         closing = []
         for start in range(0, len(order), BITS_MAX):
@@ -332,6 +332,12 @@ def _find_path(list_moves: _MoveLister, start: int, goal: int, after_rw: bool = 
     """Find a shortest path between two nodes, such that an rw edge may follow it. Return [] if there is none."""
     goal_state = 2 * goal
     return find_shortest_path(2 * start + after_rw, list_moves, goal_state.__eq__)
+
+
+def _sort_topologically(successors: list[list[int]]) -> list[int]:
+    import networkx as nx  # see `_find_components`
+
+    return list(nx.lexicographical_topological_sort(nx.DiGraph(dict(enumerate(successors)))))
 
 
 def _find_components(arcs: Iterable[tuple[int, int]]) -> Iterable[set[int]]:

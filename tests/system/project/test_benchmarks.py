@@ -16,6 +16,7 @@ COMMANDS = {
     "checkers/default_check.py": "500",
     "checkers/whole_command.py": "--transactions 500 --rounds 1",
     "checkers/delivery.py": "1000",
+    "checkers/graphs.py": "",
     "checkers/linearizability.py": "--lengths 500 --clients 5",
     "checkers/long_history.py": "--operations 2000 --keys 10 --where here",
     "checkers/objects.py": "--operations 500 --only queue",
