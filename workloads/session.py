@@ -246,11 +246,11 @@ class SessionWorkload(Workload):
         return with_readers(plan, self.generator(plan), {}, is_write_once_key)
 
     def roles(self, plan: Plan) -> Roles:
-        """Patient sessions outlive a fault and remember what they saw. Impatient ones keep writing during it."""
+        """The clients' roles: patient sessions outlive a fault, and impatient ones keep writing during it."""
         return assign_roles(plan, with_readers=False)
 
     def find_latest_write(self, events: Sequence[Op]) -> FinalRead | None:
-        """Prefer a write-once key: a concurrent write may have replaced any other value."""
+        """Find a recent write to read back. Prefer a write-once key, which no concurrent write can have replaced."""
         return read_latest_write(op for op in events if is_write_once_key(op.key)) or read_latest_write(events)
 
     def final_reads(self, plan: Plan, events: Sequence[Op]) -> Generator:

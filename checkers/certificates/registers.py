@@ -162,7 +162,7 @@ class _RegisterHistory:
 
     @cached_property
     def writers(self) -> Mapping[bytes | None, list[TimedAction]]:
-        """Value → the operations that wrote it or may have."""
+        """Map each value to the operations that may have written it."""
         return group((op.action.writes, op) for op in self.writes)
 
     @cached_property
@@ -172,7 +172,7 @@ class _RegisterHistory:
         return set(reachable(completed, self.find_only_writer))
 
     def find_only_writer(self, index: int) -> list[int]:
-        """[the write that an operation must have seen], or [] if there is no single candidate."""
+        """Return a list with the write that an operation must have seen; [] if there is no single candidate."""
         value = self.ops[index].action.sees
         writers = self.writers.get(value, ())
         if len(writers) == 1 and value != self.initial:

@@ -53,7 +53,7 @@ class Access(TracedAccess):
 
     @property
     def must_report_version(self) -> bool:
-        """A write and a read of the initial value may go without."""
+        """Whether it needs a version. Writes, and reads of the initial value, do not."""
         return self.operation.version is not None or not (self.wrote or (self.traced and self.source is None))
 
 

@@ -136,7 +136,7 @@ class Refutation:
         return first.response < then.invoke and (not self._variant.per_key or first.scope == then.scope)
 
     def _order_by_versions(self, writes: set[Access], chosen: Mapping[Access, Reflection]) -> Iterator[_Pair]:
-        """A read has the version of its source."""
+        """Yield the pairs of writes that their versions order. A read has the version of its source."""
         versions = [(write, write.version) for write in writes if write.version]
         for read, (source, _) in chosen.items():
             if source and read.version and read.key in self._accesses.versioned:
@@ -146,7 +146,7 @@ class Refutation:
                 yield first, then
 
     def _name_order(self, read: Access) -> object:
-        """Reads that get the same name must agree on an order of writes."""
+        """Identify the order of writes that a read sees. Reads with the same result share one order."""
         if self._is_causal:
             return read
         return json_of(read.operation.session) if self._variant.order == "weak" else None

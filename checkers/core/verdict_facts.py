@@ -54,7 +54,7 @@ def with_checker_info(verdict: Verdict, info: CheckerInfo) -> Verdict:
 
 
 def _resolve_each_guarantee(verdict: Verdict, guarantees: Sequence[str]) -> dict[str, Answer]:
-    """If the anomalies name some of the guarantees, the others are unknown. Otherwise all share one result."""
+    """Return the result for each guarantee. If the anomalies name only some of them, the others are unknown."""
     named = {anomaly.guarantee for part in flatten_verdicts([verdict]) for anomaly in part.anomalies}
     if verdict.answer != "invalid" or named.isdisjoint(guarantees):
         return dict.fromkeys(guarantees, verdict.answer)

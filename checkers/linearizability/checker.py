@@ -78,7 +78,7 @@ class Linearizability:
 
     @property
     def info(self) -> CheckerInfo:
-        """The code of a plugin's model cannot poll the budget."""
+        """The checker's properties. The code of a plugin's model cannot poll the budget."""
         if self.model is None or models.is_built_in(self.model):
             return _INFO
         return replace(_INFO, polls_budget=False)
@@ -117,7 +117,7 @@ class Linearizability:
         return tally.build_verdict(self.info.name, summary, counts, budget, self.select_anomalies)
 
     def verify(self, history: History, verdict: Verdict) -> Checks:
-        """See `checkers.certificates`."""
+        """Return the checks that confirm a verdict from the raw events; see `checkers.certificates`."""
         certificates = [verdict.certificate, *(anomaly.certificate for anomaly in verdict.anomalies)]
         if not any("model" in certificate for certificate in certificates):
             return verify_registers(history, verdict)

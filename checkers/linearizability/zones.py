@@ -66,7 +66,7 @@ def decide(register: RegisterSteps) -> list[int] | RegisterRefutation | None:
 
 
 def _find_writers(register: RegisterSteps) -> dict[int, int] | None:
-    """Value → the step that writes it; None when some value has two, or is the initial one."""
+    """Map each value to the step that writes it; None if a value is written twice, or equals the initial one."""
     writer_of: dict[int, int] = {register.initial: INITIAL_WRITE}
     for step, value in enumerate(register.produced):
         if value != NO_VALUE and writer_of.setdefault(value, step) != step:

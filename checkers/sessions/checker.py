@@ -241,7 +241,7 @@ class _SessionCheck:
             self.part_names = [guarantee for guarantee in GUARANTEES if guarantee in rules]
 
     def verdict(self) -> Verdict:
-        """Invalid if anything is wrong; unknown if the time ran out; else valid."""
+        """Run the check. A violation counts even if the time ran out afterwards."""
         trace = self.trace
         if not len(trace):
             reason = "no read succeeded, and no write can have."
@@ -331,7 +331,7 @@ class _SessionCheck:
         return self._build_part(explain.guarantee, anomalies, others)
 
     def _build_part(self, guarantee: str, anomalies: Sequence[Anomaly], others: Sequence[tuple[str, int]]) -> Verdict:
-        """`others` has the name and the read of each anomaly without an explanation."""
+        """Build one part of the verdict. `others` has the name and the read of each anomaly without an explanation."""
         count = len(anomalies) + len(others)
         part = build_part_verdict(
             guarantee,

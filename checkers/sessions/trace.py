@@ -201,12 +201,12 @@ class ReadTrace:
 
     @cached_property
     def deadline(self) -> Column:
-        """Shape (accesses,): a read can reflect only writes that began before this."""
+        """For each access, the event before which a write must have begun for the access to reflect it."""
         return self.response if self.real_time else np.full(len(self), NEVER)
 
     @cached_property
     def view(self) -> Column:
-        """Shape (accesses,), ascending: equal for reads that see the same writes, as the parts of a set do."""
+        """An ascending number for each access. Reads that see the same writes, like the parts of a set, share one."""
         return self.row if self.accesses.elements else np.arange(len(self))
 
     def may_reflect(self, read: int, write: int) -> bool:

@@ -40,7 +40,7 @@ class Updates:
 
     @classmethod
     def none(cls, access_count: int) -> Updates:
-        """No read reflects an update."""
+        """Create the table for a history in which no read reflects an update."""
         zeros = np.zeros(access_count, np.int64)
         return cls(np.empty(0, np.int64), zeros, zeros)
 

@@ -77,7 +77,7 @@ class Staleness:
 
     @property
     def info(self) -> CheckerInfo:
-        """Without a bound, it only measures."""
+        """The checker's properties. Without a bound, it only measures."""
         if self.k_max is None and self.delta_ms_max is None:
             return dataclasses.replace(_INFO, role="measure", guarantees=())
         return _INFO

@@ -80,7 +80,7 @@ class CheckedRun:
 
 
 def _weak_settings(run: CheckedRun) -> Iterator[Exemption]:
-    """Anomalies that the guarantee table allows are expected, from the start or from the enabling fault."""
+    """Exempt the anomalies that the guarantee table allows, from the start or from the fault that enables them."""
     first_starts_ns = {fault.kind: fault.start_ns for fault in reversed(run.faults)}
     for finding in count_findings(run.verdicts):
         in_the_end = run.explain(finding)
@@ -94,7 +94,7 @@ def _weak_settings(run: CheckedRun) -> Iterator[Exemption]:
 
 
 def _voiding_faults(run: CheckedRun) -> Iterator[Exemption]:
-    """Anomalies after a fault that voids the guarantees, such as a damaged file, are unclear."""
+    """Mark anomalies as unclear after a fault that voids the guarantees, such as a damaged file."""
     for fault in run.faults:
         if fault.facts.voids_guarantees:
             reason = f"no system guarantees anything after {fault.id}"
@@ -102,7 +102,7 @@ def _voiding_faults(run: CheckedRun) -> Iterator[Exemption]:
 
 
 def _unplanned_kills(run: CheckedRun) -> Iterator[Exemption]:
-    """We killed a server only because it took longer to stop than we wait by default. That explains no crash."""
+    """Exempt anomalies, except crashes, after the harness killed a server that was slow to stop."""
     kinds = {anomaly.name for anomaly in run.anomalies if anomaly.guarantee not in (STABILITY, LIVENESS, LOG_PATTERN)}
     for stop in [] if run.servers is None else run.servers.find_overruns("stop"):
         if stop.limit.kind == "default":
@@ -111,7 +111,7 @@ def _unplanned_kills(run: CheckedRun) -> Iterator[Exemption]:
 
 
 def _lost_majority(run: CheckedRun) -> Iterator[Exemption]:
-    """If half the nodes may stay down in the end, limits on availability do not apply from the first damage on."""
+    """Exempt availability from the first damage on, if half the nodes may stay down."""
     exits = () if run.servers is None else run.servers.exits or ()
     nodes = run.plan.all_node_names()
     down = [node for node in nodes if may_stay_down(node, run.faults, exits)]
@@ -124,7 +124,7 @@ def _lost_majority(run: CheckedRun) -> Iterator[Exemption]:
 
 
 def _differing_replicas(run: CheckedRun) -> Iterator[Exemption]:
-    """The final reads may all have reached a replica that lacks a write. That is the audit's finding, not a loss."""
+    """Exempt apparent losses if the replicas differ: all final reads may have reached one that lacks the write."""
     kinds = {kind.name for verdict in run.verdicts for kind in verdict.kinds if kind.is_lost_write}
     losses = [anomaly for anomaly in run.anomalies if anomaly.name in kinds]
     if run.servers is not None and (keys := replicas.list_disputed_keys(losses, run.history, run.servers)):
@@ -133,7 +133,7 @@ def _differing_replicas(run: CheckedRun) -> Iterator[Exemption]:
 
 
 def _lagging_replicas(run: CheckedRun) -> Iterator[Exemption]:
-    """Final reads do not show that nodes never converge, if they began while replicas may only have been slow."""
+    """Exempt a failure to converge if the final reads began while replicas may still have been catching up."""
     if run.servers is not None and replicas.may_be_lagging(run.servers, run.faults):
         verdicts = [verdict for verdict in run.verdicts if EVENTUAL in verdict.guarantees]
         kinds = {kind.name for verdict in verdicts for kind in verdict.kinds if kind.cause == "stale read"}

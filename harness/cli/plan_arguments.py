@@ -146,7 +146,7 @@ def _read_subject(subject: Subject, base: Fields) -> dict[str, Any]:
 
 
 def _require_utf8(fields: Fields) -> None:
-    """A command line may hold any bytes, but a plan is stored as JSON."""
+    """Reject arguments that are not UTF-8, because a plan is stored as JSON."""
     for name, value in fields.items():
         if isinstance(value, dict):
             _require_utf8(value)

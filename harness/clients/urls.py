@@ -334,7 +334,7 @@ class UrlClients(ClientFactory):
         return members
 
     def has_replica_method(self, name: ReplicaMethod) -> bool:
-        """Only addresses that are known to be individual replicas are audited, and only by the run's own keys."""
+        """Whether audits may use this method. They read only known replicas, and only the run's own keys."""
         return name == "read_replica" and self._has_replica_addresses and super().has_replica_method(name)
 
     async def _are_individual_replicas(self, cluster: Cluster) -> bool:

@@ -100,7 +100,7 @@ class Availability:
 
     @property
     def info(self) -> CheckerInfo:
-        """Without a limit, it only measures."""
+        """The checker's properties. Without a limit, it only measures."""
         if self._count_limits() == 0:
             return dataclasses.replace(_INFO, role="measure", guarantees=())
         return _INFO

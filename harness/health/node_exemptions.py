@@ -122,7 +122,7 @@ def _covers_exit(exemption: Exemption, server_exit: ServerExit) -> bool:
 
 
 def _lasting_damage(faults: Sequence[FaultWindow], _exits: Sequence[ServerExit]) -> Iterator[Exemption]:
-    """After a fault that voids all guarantees, any server may stop, since replication can carry the damage to it."""
+    """Exempt the servers that a fault may have damaged. If it voids all guarantees, replication can spread that."""
     for fault in faults:
         facts = fault.facts
         if facts.voids_guarantees or facts.damage == "permanent" or (facts.damage != "none" and fault.stop_ns is None):
@@ -144,7 +144,7 @@ def _exits_under_healed_damage(faults: Sequence[FaultWindow], exits: Sequence[Se
 
 
 def _rejections_until_restart(faults: Sequence[FaultWindow], exits: Sequence[ServerExit]) -> Iterator[Exemption]:
-    """After a failed write, a server may refuse to serve until its next start."""
+    """Allow a server to reject requests from a failed disk write until its next start."""
     for fault in faults:
         if fault.facts.damage != "until restarted":
             continue
@@ -156,7 +156,7 @@ def _rejections_until_restart(faults: Sequence[FaultWindow], exits: Sequence[Ser
 
 
 def _explained_exits(_faults: Sequence[FaultWindow], exits: Sequence[ServerExit]) -> Iterator[Exemption]:
-    """The environment has seen the disk fail, or the system declares the exit status as normal."""
+    """Exempt an exit that follows an observed disk failure, or whose status the system declares as normal."""
     for server_exit in exits:
         if server_exit.has_bad_disk or server_exit.is_normal:
             yield Exemption(

@@ -339,7 +339,7 @@ def _describe_failure(result: ProbeResult, nodes: Sequence[str] = ()) -> str:
 
 
 def _need_passed_probes(run: RecordedRun) -> Iterator[CoverageGap]:
-    """Nodes that failed a probe in the same way share a gap. An anomaly is a gap too: it may still be exempted."""
+    """Require that every probe passed. A failure that is an anomaly counts too, since it may be exempted later."""
     alike: dict[tuple[str, str, str], list[ProbeResult]] = defaultdict(list)
     for result in _select(run, "gap", "anomaly"):
         alike[result.probe, result.ending, result.problem].append(result)
@@ -382,7 +382,7 @@ def list_late_readers(run: RecordedRun) -> list[str]:
 
 
 def _need_responsive_nodes(run: RecordedRun) -> Iterator[CoverageGap]:
-    """This also covers the nodes that no probe has queried, such as followers that serve no reads."""
+    """Require that all nodes respond, including those that no probe queried, such as followers that serve no reads."""
     late = list_late_readers(run)
     settled = {*late, *run.may_stay_down, *(result.node for result in run.probes if not result.has_passed)}
     silent = [node for node in _find_unreachable_nodes(run) if node not in settled]
@@ -413,7 +413,7 @@ def _should_serve(node: str, run: RecordedRun) -> bool:
 
 
 def _need_no_late_outage(run: RecordedRun) -> Iterator[CoverageGap]:
-    """A declared limit is not met if there is evidence against it, even too little for a violation."""
+    """Require that nothing suggests an outage after the declared limit, even if it proves no violation."""
     if run.servers is None or run.servers.recovery.kind != "set" or _select(run, "gap", "anomaly"):
         return
     limit = run.servers.recovery
@@ -445,7 +445,7 @@ def _find_abandoned_keys(run: RecordedRun, limit: Limit) -> Iterator[_Outage]:
 
 
 def _need_recovered_workload(run: RecordedRun) -> Iterator[CoverageGap]:
-    """Probes use their own connections and keys, so they may pass although the workload never recovered."""
+    """Require that the workload recovered. Probes can pass without that, on their own connections and keys."""
     for access in ACCESSES:
         if all(result.has_passed for result in run.probes if result.probe == access):
             traffic = [each for each in run.traffic if each.access == access]
@@ -496,7 +496,7 @@ def _has_failed_since(series: Series, start_s: float) -> bool:
 
 
 def _need_tested_limit(run: RecordedRun) -> Iterator[CoverageGap]:
-    """Some workloads cannot be probed while they run, and a test with the fixture needs callbacks."""
+    """Require that a declared recovery limit was probed. Some workloads and pytest tests do not support that."""
     if run.servers is None or run.servers.recovery.kind != "set" or not run.healed_periods:
         return
     limit_s = run.servers.recovery.seconds

@@ -296,7 +296,7 @@ class CustomServer(System):
                 check_group_lists(command, samples[REPLICAS][0])
 
     def with_image(self, image: Image) -> Self:
-        """Implements `AdaptsToImage`. Unless the server gets `{data}`, the image's only volume is the node's disk."""
+        """Take defaults from the image. Unless the server gets `{data}`, the image's only volume is its disk."""
         system = copy.copy(self)
         system._image = image
         start = _join_start(self.settings)
@@ -312,7 +312,7 @@ class CustomServer(System):
     # ── starting servers ─────────────────────────────────────────────────────────────────────────────────────────────
 
     async def start(self, node: Node, cluster: Members, options: Mapping[str, Any]) -> Start:
-        """`--server` runs beside its files, if any. On this machine, the default is the current directory."""
+        """Describe how a node starts. `--server` runs beside its files, or locally in the current directory."""
         options = {**self.settings, **options}
         if self._image.name and node.ports["client"] != self.port and not names_own_port(_join_start(options)):
             raise SetupError(f"This machine cannot forward port {self.port}: pass {{port}} to the server.")
@@ -454,7 +454,7 @@ class CustomServer(System):
         return node in cluster.backend_nodes or not await self._why_not_ready(members[node], members)
 
     async def explain_not_ready(self, cluster: Cluster) -> str:
-        """The cluster is ready once every node is, and the leader command, if there is one, names a leader."""
+        """Say which node is not ready, or that the leader command names no leader; "" if the cluster is ready."""
         members = self.members_of(cluster)
         # An application is ready only if its backends are.
         nodes = [node for node in members.nodes if node.name not in cluster.backend_nodes]

@@ -34,7 +34,7 @@ QUERY_S: Final = 30.0
 
 
 def limit_main_phase_s(plan: Plan, lifecycle: Lifecycle) -> float:
-    """Overtime can double the time limit (`schedule/overtime.py`), and an upgrade stops one node after another."""
+    """Return how long the main phase may take, including overtime and the stops of a rolling upgrade."""
     stops_s = plan.nodes * lifecycle.stop.seconds
     return (
         2 * plan.extended_limit_s

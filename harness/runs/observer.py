@@ -20,7 +20,7 @@ class Observer:
         """A phase begins, from "provision" to "analyze"."""
 
     def on_cluster(self, cluster: Cluster) -> None:
-        """The cluster is ready, and no client has used it yet."""
+        """Called when the cluster is ready, before any client has used it."""
 
     def on_event(self, op: Op) -> None:
         """An event was recorded in the history."""

@@ -38,9 +38,7 @@ from splitbrain.interfaces.environment_kind import (
     environment_traits,
     find_environment,
 )
-from splitbrain.interfaces.protocols import (
-    Traced,
-)
+from splitbrain.interfaces.protocols import Traced
 from splitbrain.interfaces.system import Deployment
 from splitbrain.plan import Plan
 from splitbrain.plan.plan import Fields

@@ -117,7 +117,7 @@ class Prober:
         return list(dict.fromkeys([*self._list_required(traffic), *(assumed if traffic.periods else ())]))
 
     def _list_required(self, traffic: Traffic) -> list[str]:
-        """A node with rejections has a role, which a failover may give to another node."""
+        """List the nodes that must serve again. A node that rejected requests has a role, which a failover may move."""
         do_nodes_differ = self._serves_at_leader(traffic.access) or _count_rejections(traffic.baseline)
         return [node for node in traffic.serving_nodes if node in self._nodes and not do_nodes_differ] or [CLUSTER]
 

@@ -146,5 +146,5 @@ def _choose_substitutions(case: SymptomCase, decisive_op: ClientCall, earlier: C
 
 
 def _fill_in(sentence: str, words: dict[str, str]) -> str:
-    """A stored verdict is not trusted, so its sentence is sanitized. The substitutions already are."""
+    """Fill in the placeholders of a sentence, and sanitize it, because a stored verdict is not trusted."""
     return Template(sanitize(sentence, SENTENCE_LIMIT)).safe_substitute(words)

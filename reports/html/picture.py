@@ -310,7 +310,7 @@ class _LabelSpot(NamedTuple):
 
 
 def _measure_operation(operation: CounterexampleOperation, axis: Axis, timed: bool) -> _Extent:
-    """An operation without a response extends to the right edge."""
+    """Compute the extent of an operation. Without a response, it reaches the right edge."""
     start, stop = find_span(operation, timed)
     left = _position(axis, start)
     if stop is None:

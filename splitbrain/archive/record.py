@@ -96,7 +96,7 @@ class RunConfiguration(msgspec.Struct, frozen=True, omit_defaults=True):
 
     @property
     def key(self) -> str:
-        """Equal for equal configurations."""
+        """An identifier that equal configurations share."""
         name = self._format_name(self.system)
         return f"{name}, {self.details}" if self.settings else name
 

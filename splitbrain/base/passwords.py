@@ -165,7 +165,7 @@ def _find_spans(text: str) -> list[Span]:
 
 
 def _find_url_passwords(text: str) -> Iterator[Span]:
-    """`_PLACES` also finds passwords with characters that a URL parser would need escaped, such as a slash."""
+    """Find the passwords in URLs. `_PLACES` finds those with unescaped characters, such as a slash."""
     for match in re.finditer(r"""(?<=:)//[^\s'"]+""", text):
         with suppress(ValueError):
             url = urlsplit(match[0])
@@ -175,7 +175,7 @@ def _find_url_passwords(text: str) -> Iterator[Span]:
 
 
 def _find_query_passwords(text: str) -> Iterator[Span]:
-    """No shell reads a text that is one URL or one request, so only & ends the value of a parameter."""
+    """Find the passwords in the query of a URL or request. No shell reads it, so only & ends a value."""
     if target := re.match(r"[\w+.-]+://.+|[A-Z]+ +/\S*", text):
         for match in re.finditer(r"[?&](?P<name>[^=&?]+)=(?P<bare>[^&]+)", target[0]):
             if _is_password(match) and not re.search(r"\{(?:key|value|old|id)\}|\$\{", match["bare"]):

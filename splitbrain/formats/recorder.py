@@ -138,7 +138,7 @@ class Recorder:
 
 
 def _redact_fault_value(value: Any) -> Any:
-    """A fault's evidence, and the reason of an event such as a failed recovery, may quote a server."""
+    """Remove secrets from a fault event, whose evidence or reason may quote a server."""
     if isinstance(value, dict):
         texts = {name: text for name, text in value.items() if isinstance(text, str)}
         return value | {

@@ -437,7 +437,7 @@ def _is_password_option(option: str) -> bool:
 
 
 def _find_unquoted_passwords(option: str, text: str) -> list[str]:
-    """No shell reads these options, so characters such as & and ; do not end a password."""
+    """Find the passwords in options that no shell reads, where & and ; do not end a password."""
     if option not in ("server_args", "server_env"):
         return []
     try:

@@ -181,12 +181,12 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def headline(self) -> str:
-        """Such as "Lost writes"."""
+        """Its title in reports, such as "Lost writes"."""
         return self.kind.choose_headline(self.count)
 
     @property
     def text(self) -> str:
-        """Such as "856 of 2,923 acknowledged writes are gone"."""
+        """Its count as a phrase, such as "856 of 2,923 acknowledged writes are gone"."""
         return self.kind.describe_count(self.count, self.out_of, at_least=self.at_least)
 
 

@@ -122,7 +122,7 @@ class ProductImages:
         return self._inspect(name)
 
     def _pull_unless_present(self, name: str) -> str:
-        """Returns the error message, or "" on success."""
+        """Pull a missing image. Return the error message, or "" on success."""
         if is_present(self.client, name):
             return ""
         return pull(self.client, name, self.is_abandoned, self.report_progress)
