@@ -25,7 +25,7 @@ Read `core/` in this order. The first five lines are the pattern, and the others
 
 `core/` does no input or output. `server/` connects it to sockets (server.py, peers.py, wire.py) and to a disk (wal.py,
 state_files.py). Both import only the standard library, so they run in a container that has nothing but Python, and in
-the simulation. client.py and system.py connect the store to the harness, and admin.py is a command for operators.
+the simulation. client.py and system.py connect the store to the harness.
 
 Limitations: the state is held in memory, and every snapshot saves all of it. The addresses of all future members must
 be known from the start.

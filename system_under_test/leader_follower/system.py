@@ -41,7 +41,7 @@ IMPORTED_MODULES = (
     "system_under_test",
 )
 """The modules of splitbrain that the server's `__main__` needs. They import nothing but the standard library."""
-CLIENT_FILES = ("admin.py", "client.py", "connection.py", "system.py", "guarantees.py")
+CLIENT_FILES = ("client.py", "connection.py", "system.py", "guarantee_table.py")
 """The modules of this package that are not copied to the nodes."""
 
 HELP = {
