@@ -1,7 +1,8 @@
 """Topological order, shortest paths and components, for checkers that keep a graph in their own lists.
 
 These graphs change between two calls, or exist only as a rule that lists the neighbours of a node. networkx would need
-a copy of the graph for each call, and is slow to import. Verifiers and test oracles have their own algorithms.
+a copy of the graph for each call, and is slow to import (`benchmarks/checkers/graphs.py`).
+Verifiers and test oracles have their own algorithms.
 """
 
 from __future__ import annotations

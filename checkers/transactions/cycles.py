@@ -337,7 +337,9 @@ def _find_path(list_moves: _MoveLister, start: int, goal: int, after_rw: bool = 
 def _sort_topologically(successors: list[list[int]]) -> list[int]:
     import networkx as nx  # see `_find_components`
 
-    return list(nx.lexicographical_topological_sort(nx.DiGraph(dict(enumerate(successors)))))
+    adjacency: dict[int, Iterable[int]] = dict(enumerate(successors))
+    graph: nx.DiGraph[int] = nx.DiGraph(adjacency)
+    return list(nx.lexicographical_topological_sort(graph))
 
 
 def _find_components(arcs: Iterable[tuple[int, int]]) -> Iterable[set[int]]:
