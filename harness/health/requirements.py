@@ -658,21 +658,21 @@ def _note_an_unchanged_leader(run: RecordedRun) -> Iterator[CoverageGap]:
         return
     if run.changes_of_leader or run.is_leaderless:
         return
+    hint = " Leave out --time-limit to wait for one." if run.plan.failovers and not run.plan.failover_wait_s else ""
     if _count_inferred_changes(run):
         yield CoverageGap(
             _describe_leaders(run), is_tolerated=True, caveat="no failover was confirmed", rule=UNCHANGED_LEADER
         )
     elif run.changes_of_leader is None and run.faults and "leader_command" in run.plan.options:
-        detail = "No leader change was observed: the leader is unknown (--leader-command)."
+        detail = f"No leader change was observed: the leader is unknown (--leader-command).{hint}"
         yield CoverageGap(detail, is_tolerated=True, caveat="no failover was confirmed" if run.plan.failovers else "")
     else:
         could_failover = any(fault.facts.effect == "partitions" or fault.facts.interrupts for fault in run.faults)
         caveat = NO_FAILOVER if could_failover and run.changes_of_leader == 0 else ""
-        is_random = run.plan.target in (AUTO_TARGET, "random") and not run.plan.faults
+        is_tuned = not run.plan.failovers and not run.plan.faults
         was_isolated = any(fault.roles == (LEADER,) and fault.facts.effect == "partitions" for fault in run.faults)
-        hint = " Try --target leader." if caveat and is_random and not was_isolated else ""
-        if run.plan.failovers:  # the schedule has targeted the leader
-            hint = "" if run.plan.failover_wait_s else " Leave out --time-limit to wait for one."
+        if caveat and is_tuned and (run.plan.target != AUTO_TARGET or not was_isolated):
+            hint = " To wait for one, leave out --target and the fault times."
         yield CoverageGap(
             f"No leader change was observed.{hint}",
             is_tolerated=True,

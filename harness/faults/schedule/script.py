@@ -37,7 +37,7 @@ from splitbrain.generator.timing import SECOND_NS
 from splitbrain.harness.faults.catalogue import find_fault
 from splitbrain.harness.faults.schedule.pacing import HIDDEN_ELECTION_SHARE, USUAL_OUTAGE_NS, Pace, to_ns
 from splitbrain.history.functions import may_write
-from splitbrain.history.op import AUDITING, LEADER_SEEN, NEMESIS, Op, build_fault_op
+from splitbrain.history.op import AUDITING, CLAIMS, LEADER_SEEN, NEMESIS, Op, build_fault_op
 from splitbrain.interfaces.lifecycle import Lifecycle
 from splitbrain.observations.faults import NOTHING_TO_HEAL
 from splitbrain.observations.profile import is_guess
@@ -51,6 +51,9 @@ HEAL_RETRIES: Final = 2
 """After this many further errors, a fault is left to the final heal."""
 VERIFICATION_NS: Final = 2 * SECOND_NS
 """How long a fault on real nodes needs to collect its evidence."""
+BLOCKED_LEADER_S: Final = 12.0
+"""How long the first isolation lasts if the old leader keeps its claim, but acknowledges nothing. It may be waiting for
+its replicas, and later continue without them: MySQL's semi-synchronous replication does so after 10 s."""
 TRIGGERED: Final = "trigger"
 """The `f` of the event that announces a trigger. Its value holds the fault's index in the list."""
 WITHDRAWN: Final = "trigger-withdrawn"
@@ -79,7 +82,7 @@ class FaultState(msgspec.Struct, frozen=True, kw_only=True):
         leader: The leader when it took effect. Of several leaders, the one that it affected; None unless it affected
             exactly one.
         elected_ns, served_ns: When another leader was seen, and when another node acknowledged a write after that.
-        serves_alone: Whether `node` has acknowledged a write although this fault partitions it.
+        served_alone_ns: When `node` first acknowledged a write after `served_ns`, although it is partitioned.
         missed_writes, missed_ns: How many writes other nodes have acknowledged since it took effect, up to the fault's
             `writes`, and when the last of these was.
         lagged_ns: When it had missed all of them.
@@ -100,7 +103,7 @@ class FaultState(msgspec.Struct, frozen=True, kw_only=True):
     leader: str | None = None
     elected_ns: int | None = None
     served_ns: int | None = None
-    serves_alone: bool = False
+    served_alone_ns: int | None = None
     missed_writes: int = 0
     missed_ns: int = 0
     lagged_ns: int | None = None
@@ -134,6 +137,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         recovered_ns: When a write succeeded after that; None if none has.
         waits_for_audit: Whether an audit of the replicas holds up the next scenario.
         leaders: The leader that was seen last, or that of each shard.
+        claimants: The nodes that currently claim to be leaders.
         is_leader_hidden: Whether no leader can be seen in this system.
         is_leader_guessed: Whether the system does not report its leaders, so that a successor is only a guess.
         writers: The processes whose write began after a scenario's last start or stop. Only their success shows that
@@ -160,6 +164,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
     recovered_ns: int | None = None
     waits_for_audit: bool = False
     leaders: frozenset[str] = frozenset()
+    claimants: frozenset[str] = frozenset()
     is_leader_hidden: bool = False
     is_leader_guessed: bool = False
     writers: frozenset[int | str] = frozenset()
@@ -430,7 +435,10 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
             return limit_ns
         if fault.wait_s:
             # The isolated node has timeouts of its own, after which it may continue without a quorum.
-            return max(event_ns, state.began_ns + min(to_ns(self.elect_s), self.pace.wait_max_ns // 2))
+            hold_ns = min(to_ns(self.elect_s), self.pace.wait_max_ns // 2)
+            if state.node in self.claimants and state.served_alone_ns is None:
+                hold_ns = to_ns(min(fault.wait_s, max(BLOCKED_LEADER_S, self.elect_s)))
+            return max(event_ns, state.began_ns + hold_ns, state.served_alone_ns or 0)
         if self.is_leader_hidden:
             return max(event_ns, state.began_ns + round(self.pace.elect_ns * HIDDEN_ELECTION_SHARE))
         return event_ns
@@ -441,7 +449,9 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         If the isolated node still acknowledges writes, an election would cause a split brain. Only the system itself
         can confirm that election: the traffic among the other nodes may look like one much earlier.
         """
-        return bool(self.faults[index].wait_s) and self.is_leader_guessed and self.states[index].serves_alone
+        state = self.states[index]
+        is_replaced = state.served_ns is not None and state.served_alone_ns is None
+        return bool(self.faults[index].wait_s) and self.is_leader_guessed and not is_replaced
 
     def _build_start_value(self, index: int) -> dict[str, Any]:
         """Return the value of the operation that starts a fault. `FaultNemesis` explains its fields."""
@@ -490,6 +500,8 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
             if self.unready_ns is None or self.last_healed is None:
                 return replace(self, unready_ns=None)
             return replace(self, unready_ns=None)._keep_pause(self.last_healed, now_ns)
+        if event.f == CLAIMS:
+            return replace(self, claimants=frozenset(event.value["nodes"]))
         if event.f == LEADER_SEEN:
             return self._follow_leaders(event.value, now_ns)
         index = event.value.get("planned")
@@ -600,7 +612,8 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         if self.is_leader_hidden:
             has_turns = len(attempts) > 2  # only a run without a fixed time limit has them
             return self.is_leader_guessed and has_turns
-        if not set(attempts[1:]).isdisjoint(self.scenario):
+        is_retry = any(index in self.scenario for index in attempts[1:])
+        if is_retry:
             return False
         has_failed_over = any(self.states[index].elected_ns is not None for index in self.scenario)
         return not has_failed_over or any(map(self._may_hide_split_brain, self.scenario))
@@ -664,8 +677,9 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
             has_successor = (state.elected_ns is not None and not is_from_old_leader) or self.is_leader_hidden
             if state.stage == "in force" and has_successor and state.served_ns is None:
                 state = replace(state, served_ns=now_ns)
-            if state.stage == "in force" and event.node == state.node:
-                state = replace(state, serves_alone=find_fault(self.faults[index].kind).effect == "partitions")
+            is_partitioned = state.stage == "in force" and find_fault(self.faults[index].kind).effect == "partitions"
+            if is_partitioned and state.served_ns and event.node == state.node and state.served_alone_ns is None:
+                state = replace(state, served_alone_ns=now_ns)
             writes = self.faults[index].writes
             if state.stage == "in force" and state.missed_writes < writes and event.node != state.node:
                 missed_writes = state.missed_writes + 1

@@ -82,7 +82,7 @@ class TriggerWatch:
         self._now_ns = now_ns
         self._observed: ObservesNodes | None = None
         self._nodes: frozenset[str] = frozenset()
-        self._partitions: set[int] = set()  # the indexes of those that have begun, and are not healed
+        self._partitions: set[int] = set()  # the indexes of the active partitions
         self._is_over = False
 
     def begin(self, cluster: Cluster) -> None:

@@ -27,11 +27,10 @@ def _need_a_failover(run: RecordedRun) -> Iterator[CoverageGap]:
         return
     heals = [op for op in run.history.fault_events if op.stops and isinstance(op.value, dict)]
     timed_out = {op.index for op in heals if op.value.get(NO_SUCCESSOR)}
-    isolations = [
-        fault
-        for fault in run.faults
-        if fault.certain_until in timed_out and fault.had_effect and fault.sides and fault.roles == (LEADER,)
-    ]
+    partitions = [fault for fault in run.faults if fault.had_effect and fault.sides and fault.roles == (LEADER,)]
+    isolations = [fault for fault in partitions if fault.certain_until in timed_out]
+    if not isolations and run.plan.failovers and run.plan.can_elect and run.plan.options.get("election_time"):
+        isolations = partitions[:1]  # the time limit is too short for the declared election time
     if not isolations:
         return
     lengths = " and again for ".join(f"{(fault.healing_ns - fault.start_ns) / 1e9:.0f} s" for fault in isolations)

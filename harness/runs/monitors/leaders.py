@@ -21,7 +21,7 @@ class LeaderMonitor(Monitor):
     async def during_main(self) -> AsyncIterator[None]:
         self.run.recorder.listeners.append(self.run.leaders.on_event)
         if not self.run.test.environment.is_simulated:
-            self.run.leaders.record_claims = self.run.recorder.record
+            self.run.leaders.record_claims = self._record
         async with self._follow():
             if self.run.test.environment.is_simulated:  # its logs have the elections, and queries would change the run
                 yield

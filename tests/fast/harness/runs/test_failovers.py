@@ -14,7 +14,7 @@ from splitbrain.reports.counterexample import build_counterexample
 from splitbrain.reports.counterexample.logs import find_seen_leaders
 from splitbrain.reports.counterexample.sources import CounterexampleSources
 from splitbrain.reports.counterexample.stored import read_run_contents
-from tests.support.primary_backup import Servers, run_servers
+from tests.support.primary_backup import Servers, now_s, run_servers
 
 
 def explain(run):
@@ -30,7 +30,11 @@ def test_a_run_grows_for_a_slow_failover_and_says_so(tmp_path):
 
 
 def test_a_quick_failover_is_not_retried_and_does_not_extend_the_run(tmp_path):
-    result = run_servers(Servers(), tmp_path).result
+    class Fenced(Servers):
+        def claims(self, node):
+            return node == ("n2" if self.has_successor else "n3")
+
+    result = run_servers(Fenced(), tmp_path).result
     assert (result.outcome, result.faults[1].roles) == ("valid", ("follower",))
     assert result.duration_ns < 35e9
     assert result.faults[0].stop_ns - result.faults[0].start_ns >= 5e9
@@ -43,7 +47,7 @@ def test_a_second_isolation_gets_the_failover_that_the_first_did_not(tmp_path):
 
 @pytest.mark.parametrize(
     ("options", "time_limit_s", "outcome"),
-    [({}, 12, "untested"), ({"elects": False}, 12, "valid"), ({"election_time": 20}, 12, "valid")],
+    [({}, 12, "untested"), ({"elects": False}, 12, "valid"), ({"election_time": 20}, 12, "untested")],
 )
 def test_a_run_without_a_failover_is_untested_if_it_waited_for_one(options, time_limit_s, outcome, tmp_path):
     result = run_servers(Servers(election_s=math.inf), tmp_path, options, time_limit_s=time_limit_s).result
@@ -141,3 +145,12 @@ def test_a_slow_failover_happens_although_the_system_reports_no_leader(
     monkeypatch.setattr(Leaders, "_infer", infer)
     result = run_servers(servers, tmp_path, {"election_time": 6}).result
     assert (result.outcome, servers.was_replaced) == (outcome, True)
+
+
+def test_a_leader_that_blocks_and_then_continues_alone_is_a_split_brain(tmp_path):
+    class SemiSynchronous(Servers):
+        def open_data(self, node):
+            self.serves_alone_s = math.inf if now_s() >= self.isolated_s + 10 else 0.5
+            return super().open_data(node)
+
+    assert explain(run_servers(SemiSynchronous(), tmp_path, rate=100)).headline == "Split brain"
