@@ -1,7 +1,7 @@
 """Checks linearizability.
 
 A history is linearizable if its operations have a total order in which each returns what a single copy of the object
-would, and an operation comes first if it completed before the other began. An indeterminate operation may take effect
+would, and A precedes B whenever A completed before B began. An indeterminate operation may take effect
 at any time after its invocation, or never. Each key is a separate object.
 
 Source: Herlihy and Wing, "Linearizability: A Correctness Condition for Concurrent Objects", TOPLAS 1990.

@@ -156,9 +156,10 @@ class Linearizability:
         for anomaly in anomalies:
             counts[anomaly.name, anomaly.rule] += 1
             turns.append(counts[anomaly.name, anomaly.rule])
-        latest_first = sorted(range(len(anomalies)), key=lambda index: -max(anomalies[index].ops, default=0))
-        for index in {anomalies[index].name: index for index in latest_first}.values():
-            turns[index] = 0
+        for name in {anomaly.name for anomaly in anomalies}:
+            indexes = [index for index, anomaly in enumerate(anomalies) if anomaly.name == name]
+            earliest = min(indexes, key=lambda index: max(anomalies[index].ops, default=0))
+            turns[earliest] = 0
         chosen = sorted(range(len(anomalies)), key=turns.__getitem__)[:EXAMPLES_MAX]
         return tuple(anomalies[index] for index in sorted(chosen))
 

@@ -33,8 +33,8 @@ Start reading at `checker`. `trace` finds the write that each read returned, and
    stale. That decides most histories, in O(n log n) for n operations.
 2. `exact` computes what each read has to see, and `arrange` finds an order that allows it, or a cycle. That takes
    O(n s) for s sessions.
-3. If values repeat, a read may have returned one of several writes. `bounds` finds reads that are stale whichever it
-   was. Otherwise `attribution` searches the choices, which is exponential at worst.
+3. If values repeat, a read may have returned one of several writes. `bounds` finds reads that are stale for every
+   choice. Otherwise `attribution` searches the choices, which is exponential at worst.
 
 `explain` describes a violation, and `obligations` counts the reads that tested each guarantee. Sequential consistency
 has its own algorithm, in `sequential`.

@@ -117,7 +117,7 @@ class Sessions:
 
 def _describe_one_guarantee(name: str, source: str) -> CheckerInfo:
     """Return the info of a checker that checks only the guarantee `name`."""
-    return dataclasses.replace(_INFO, name=name, guarantees=(name,), cost="O(n); by values O(n s)", source=source)
+    return dataclasses.replace(_INFO, name=name, guarantees=(name,), source=source)
 
 
 @dataclass(frozen=True)
@@ -244,7 +244,7 @@ class _SessionCheck:
         """Run the check. A violation counts even if the time ran out afterwards."""
         trace = self.trace
         if not len(trace):
-            reason = "no read succeeded, and no write can have."
+            reason = "no read succeeded, and no write took effect."
             return self._verdict("unknown", "Nothing was read or written.", reason=reason)
         try:
             findings, certificate = self._decide()

@@ -61,11 +61,15 @@ def render_pages() -> dict[str, str]:
         "checkers.md": describe_checkers(),
         "known-anomalies.md": describe_known_anomalies(),
     }
-    return {name: "\n\n".join([NOTICE, *render_blocks(blocks)]) + "\n" for name, blocks in pages.items()}
+    rendered = {}
+    for name, blocks in pages.items():
+        parts = render_blocks(blocks, links_repeated=name != "systems.md")  # a user reads about only one system
+        rendered[name] = "\n\n".join([NOTICE, *parts]) + "\n"
+    return rendered
 
 
-def render_blocks(blocks: Blocks) -> Iterator[str]:
-    """Yield the Markdown of a page. An argument is described once, and later sections link to that description."""
+def render_blocks(blocks: Blocks, *, links_repeated: bool) -> Iterator[str]:
+    """Yield the Markdown of a page. With `links_repeated`, later sections link to an argument that has its row."""
     heading = ""
     described_under: dict[Argument, str] = {}
     for block in blocks:
@@ -78,7 +82,7 @@ def render_blocks(blocks: Blocks) -> Iterator[str]:
         rows = []
         repeated = defaultdict(list)
         for argument in block:
-            if argument in described_under:
+            if argument in described_under and links_repeated:
                 flag = argument.usage.split()[0].removesuffix(",")
                 repeated[described_under[argument]].append(flag)
             else:

@@ -137,7 +137,7 @@ def _build_row(name: str, verdict: Verdict, findings: Sequence[Finding], run: Re
     if answer == "unknown":
         return build("inconclusive", verdict.reason or verdict.summary)
     if verdict.caveat == NO_READS_CHECKED:
-        detail = "Not tested. No read of a register can violate it alone."
+        detail = "Not tested. On registers, this guarantee alone constrains no read."
         return build("untested", detail, "Add monotonic-reads to --check.")
 
     # A name that only stands for several guarantees, such as "sessions", needs each of them.

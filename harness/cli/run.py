@@ -94,7 +94,7 @@ def _check_combination(args: argparse.Namespace) -> None:
     """Reject the options for many runs if there is only one."""
     for name in ("jobs", "executor", "shard"):
         if getattr(args, name) is not None and args.runs is None:
-            raise UsageError(f"--{name} divides many runs: add --runs N, or --matrix.")
+            raise UsageError(f"--{name} needs --runs N or --matrix.")
 
 
 def _require_one_workload(test: Test) -> None:
@@ -140,14 +140,14 @@ def _run_seeds(plan: Plan, store: Path, args: argparse.Namespace) -> int:
 def _run_once(test: Test, store: Path, args: argparse.Namespace) -> int:
     from splitbrain.harness.publishing import overview
 
-    kept = _run_and_save(test, store, quiet=args.json)
-    print_result(kept.run, kept.result, kept.counterexample, as_json=args.json)
+    saved = _run_and_save(test, store, quiet=args.json)
+    print_result(saved.run, saved.result, saved.counterexample, as_json=args.json)
     if args.keep:
-        overview.prune(store, args.keep, find_known_file(args.plan), [kept.run])
+        overview.prune(store, args.keep, find_known_file(args.plan), [saved.run])
     overview.refresh(store)
-    if kept.failure:
-        raise StoreError(kept.failure)
-    return kept.result.exit_code
+    if saved.failure:
+        raise StoreError(saved.failure)
+    return saved.result.exit_code
 
 
 def _run_and_save(test: Test, store: Path, *, quiet: bool) -> SavedRun:

@@ -125,7 +125,7 @@ def _survey(environment: Environment, selection: Selection) -> Survey:
     # Finding the available faults may start a container, so it is skipped unless they are needed.
     needs_default_faults = selection.given is not None and not names_faults(selection.given)
     return Survey(
-        nodes=environment.count(options),
+        nodes=environment.count_machines(options),
         services=environment.list_services(options),
         capabilities=environment.faults,
         faults=available_faults(environment, options) if needs_default_faults else frozenset(),
@@ -139,7 +139,7 @@ def _check_environment(test: Test) -> None:
         raise PlanError(f"{plan.system} {unsuitable}.")
     environment = test.build_environment()
     if plan.world and not isinstance(environment, Traced):
-        raise PlanError(f"A world can be chosen on sim only, and the plan is for {plan.on}: leave out --world.")
+        raise PlanError(f"--world needs --on sim, but the plan runs on {plan.on}. Remove --world.")
     reason = environment.explain_unusable(plan.options)
     if reason is not None:
         raise InfrastructureError(f"Cannot start the {plan.on} environment: {reason}.")

@@ -91,7 +91,7 @@ class Environment:
         """
         return {}
 
-    def count(self, options: Mapping[str, Any]) -> int:
+    def count_machines(self, options: Mapping[str, Any]) -> int:
         """Return the number of existing machines that these options name; 0 if it creates its own nodes."""
         return 0
 

@@ -262,7 +262,8 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
         """An upper bound of the time limit, once a slow first failover has extended it."""
         if not self.failover_wait_s:
             return self.time_limit_s
-        return (self.nodes + 1) * self.failover_wait_s + 2 * self.time_limit_s
+        attempts = 1 + self.nodes  # the first, and then at most one for each node
+        return attempts * self.failover_wait_s + 2 * self.time_limit_s
 
     @property
     def default_check_timeout_s(self) -> float:

@@ -174,7 +174,7 @@ class Subject:
 
     def _list_sizes(self) -> list[int]:
         environment = self._environment
-        has_given_machines = environment.count(self.plan.options) > 0
+        has_given_machines = environment.count_machines(self.plan.options) > 0
         if has_given_machines or self.plan.groups or not SIZING_FIELDS.isdisjoint(self.fixed_fields):
             return []
         setups = [self.plainest._replace(nodes=nodes) for nodes in OTHER_SIZES]

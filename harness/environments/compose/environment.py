@@ -108,7 +108,7 @@ class ComposeEnvironment(Environment):
             return f"the projects {' and '.join(projects)} run from this file; choose one with COMPOSE_PROJECT_NAME"
         return selection.why_roles_are_needed(entries) or None
 
-    def count(self, options: Mapping[str, Any]) -> int:
+    def count_machines(self, options: Mapping[str, Any]) -> int:
         with connect() as client:
             return len(find_containers(client, options, self.groups))
 

@@ -5,7 +5,7 @@
     n2 ────────────┘
 
 The switch has its own namespace because this machine's packet filter may drop bridged traffic, as Docker's rules do.
-Link faults work as on Docker (`docker/network.py`), with the commands running in each node's namespace. This machine
+Link faults work as on Docker (`linux/network.py`), with the commands running in each node's namespace. This machine
 can always reach every node. The addresses come from a range that this machine has no route to.
 
 Limitations: needs root or a user namespace, `ip`, `iptables-restore` and bash, and up to 250 nodes.

@@ -24,11 +24,11 @@ class RunningEnvironment(Environment):
         Option("addresses", default="", help="running: comma-separated HOST:PORT of each server", separator=","),
     )
 
-    def count(self, options: Mapping[str, Any]) -> int:
+    def count_machines(self, options: Mapping[str, Any]) -> int:
         return len(parse_addresses(options["addresses"]))
 
     def explain_unusable(self, options: Mapping[str, Any]) -> str | None:
-        if self.count(options) == 0:
+        if self.count_machines(options) == 0:
             return "no servers; specify them with --addresses HOST:PORT,HOST:PORT"
         return None
 

@@ -18,8 +18,8 @@ def describe_difference(first: Recording, second: Recording) -> str:
     for index, (first_event, second_event) in enumerate(zip_longest(first.events, second.events)):
         if first_event != second_event:
             return (
-                f"At event {index} the two runs diverge:"
-                f" first run   {_describe(first_event)}; second run  {_describe(second_event)}"
+                f"At event {index} the two runs diverge;"
+                f" first run: {_describe(first_event)}; second run: {_describe(second_event)}"
             )
     return ""
 

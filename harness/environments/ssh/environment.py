@@ -72,7 +72,7 @@ class SshEnvironment(Environment):
             return "no machines; specify them with --machines or --machines-file"
         return None
 
-    def count(self, options: Mapping[str, Any]) -> int:
+    def count_machines(self, options: Mapping[str, Any]) -> int:
         return len(list_machines(options))
 
     @asynccontextmanager

@@ -369,7 +369,7 @@ def test_a_read_of_a_causally_overwritten_value_is_explained():
 def test_a_history_without_registers_is_undecided():
     script = Script()
     script.event(1, "invoke", "txn", [])
-    assert check(RYW, script).reason == "no read succeeded, and no write can have."
+    assert check(RYW, script).reason == "no read succeeded, and no write took effect."
 
 
 def test_a_hundred_anomalies_are_listed_and_all_are_counted():

@@ -116,7 +116,7 @@ def test_the_reproduce_command_names_the_system_first() -> None:
         ("mysql:8.4", "Did you mean 'mysql@8.4'?"),
         ("--upgrade-to 2", "needs a product with versions"),
         ("--steps 3", "but of --workload "),
-        ("--jobs 2", "add --runs N"),
+        ("--jobs 2", "needs --runs N"),
         ("--consistency-models serializable", "Did you mean '--check'?"),
         ("--test-count 2", "Did you mean '--runs'?"),
         ("etcd --on sim", "cannot run in the simulation"),

@@ -169,7 +169,7 @@ def leaking_program(source):
 def test_the_first_difference_is_found_and_described():
     source = itertools.chain([3, 3, 3, 5], itertools.repeat(3))
     difference, _ = play_twice(leaking_program(source))
-    match = re.fullmatch(r"At event (\d+) the two runs diverge: first run +(0\..*); second run +(.*)", difference)
+    match = re.fullmatch(r"At event (\d+) the two runs diverge; first run: (0\..*); second run: (.*)", difference)
     index, first, second = match.groups()
     assert int(index) > 10
     assert first != second
@@ -195,4 +195,4 @@ def test_a_run_that_ends_early_differs_where_it_ends():
         short.add(number, "n1", "log", f"line {number}")
     difference = describe_difference(long, short)
     assert difference.startswith("At event 3 ")
-    assert difference.endswith("line 3; second run  the end")
+    assert difference.endswith("line 3; second run: the end")
