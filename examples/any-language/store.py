@@ -52,9 +52,15 @@ class Node:
         self.log = Path(directory, "log").open("a+")  # noqa: SIM115 (it stays open until the process ends)
 
     def recover(self):
-        """Apply the writes that earlier starts left in the log."""
+        """Apply the writes that earlier starts left in the log, and truncate a torn last write."""
         self.log.seek(0)
-        for line in self.log:
+        intact_size = 0
+        for line in self.log.readlines():
+            # A power loss can cut a write short, or leave zeros in it. That write was never acknowledged.
+            if not line.endswith("\n") or "\0" in line:
+                self.log.truncate(intact_size)
+                break
+            intact_size += len(line)
             key, value, revision = json.loads(line)
             self.apply(key, Entry(value=value, revision=revision))
 
