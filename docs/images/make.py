@@ -89,7 +89,8 @@ def picture_server(directory: Path) -> None:
 
 def picture_hunt(directory: Path) -> None:
     """A hunt that finds the bug of the example store."""
-    run_splitbrain(f"hunt {CUSTOM_SERVER} --check linearizability,durability", directory, exit_code=1)
+    hunt = f"hunt {CUSTOM_SERVER} --check linearizability,durability --nemesis partition"
+    run_splitbrain(hunt, directory, exit_code=1)
     photograph(directory / "store/hunt/latest/hunt.html", "hunt", height=765)
 
 
