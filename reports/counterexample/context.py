@@ -21,6 +21,7 @@ from dataclasses import dataclass
 from typing import Final
 
 import numpy as np
+from msgspec.structs import replace
 
 from splitbrain.history import Operations
 from splitbrain.history.operations import OK
@@ -54,8 +55,12 @@ def find_context(
     faults: Sequence[FaultEvidence],
     events: Sequence[LogEvent],
     nodes: Mapping[str, NodeRow],
+    healed_ns: Mapping[str, int],
 ) -> Context | None:
-    """Return the context of an example; None if its operations have no times."""
+    """Return the context of an example; None if its operations have no times.
+
+    A fault's `stop_ns` is when its healing began, but it can have an effect until its time in `healed_ns`.
+    """
     if any(call.start_ns is None for call in example.shown_calls):
         return None
     # The steps read as one timeline, so no fault between two of them is left out, unless a later one shows no damage.
@@ -70,11 +75,14 @@ def find_context(
     end_ns = max(call.response_ns for call in example.calls)
     if example.first_missing is not None:
         end_ns = example.first_missing.response_ns
-    shown = [
-        fault
-        for fault in faults
-        if overlaps(fault, start_ns, end_ns) or is_active_during(fault, example) or fault.fault == example.fault
-    ]
+    shown = []
+    for fault in faults:
+        until_healed = fault
+        if fault.stop_ns is not None and fault.fault in healed_ns:
+            until_healed = replace(fault, stop_ns=healed_ns[fault.fault])
+        is_concurrent = overlaps(until_healed, start_ns, end_ns) or is_active_during(until_healed, example)
+        if is_concurrent or fault.fault == example.fault:
+            shown.append(fault)
     return Context(start_ns=start_ns, end_ns=end_ns, faults=shown)
 
 

@@ -47,6 +47,15 @@ def find_injections_ns(events: Iterable[Op]) -> dict[str, int]:
     return injected_ns
 
 
+def find_healings_ns(events: Iterable[Op]) -> dict[str, int]:
+    """Map the id of each fault to the time when its healing was complete."""
+    healed_ns = {}
+    for op in events:
+        if op.type != "invoke" and op.stops and isinstance(op.value, dict):
+            healed_ns[str(op.value.get("fault"))] = op.time or 0
+    return healed_ns
+
+
 def find_sides(fault: FaultEvidence) -> list[list[str]]:
     """Return the two sides of a complete partition; [] for any other shape."""
     if len(fault.sides) != 2:

@@ -20,7 +20,7 @@ from splitbrain.reports.counterexample.deciding_facts import (
 )
 from splitbrain.reports.counterexample.examples import AnomalyExample, choose_example, find_missed_writes
 from splitbrain.reports.counterexample.exchanges import describe_refusal, list_disturbed, list_http_exchanges
-from splitbrain.reports.counterexample.faults import count_by_type, find_injections_ns
+from splitbrain.reports.counterexample.faults import count_by_type, find_healings_ns, find_injections_ns
 from splitbrain.reports.counterexample.groups import group_anomalies, with_counterexample
 from splitbrain.reports.counterexample.links import build_links, describe_cycle, name_transactions
 from splitbrain.reports.counterexample.losses import narrow_loss
@@ -232,7 +232,8 @@ def _describe_example(
     """Build the parts of the counterexample that depend on its example."""
     kind = _find_group_kind(result, worst_group)
     names = name_transactions(example)
-    context = find_context(example, history.operations, result.faults, sources.events, nodes)
+    healed_ns = find_healings_ns(history.fault_events)
+    context = find_context(example, history.operations, result.faults, sources.events, nodes, healed_ns)
     builder = StepBuilder(
         operations=history.operations,
         example=example,

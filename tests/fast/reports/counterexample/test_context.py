@@ -538,3 +538,15 @@ def test_the_faults_of_the_html_report_name_services(monkeypatch: pytest.MonkeyP
     counterexample = msgspec.structs.replace(build(history), nodes=(NodeRow(node="n4", service="etcd"),))
     assert "kill etcd" in render_html(Content(result, counterexample, history))
     assert [line.log.text for line in logs] == ["start-kill: etcd"]
+
+
+@pytest.mark.parametrize(("healed_ms", "is_shown"), [(95, False), (105, True)])
+def test_a_fault_is_shown_if_it_was_still_being_healed_when_the_write_began(healed_ms: int, is_shown: bool) -> None:
+    history = record(MISSED, final_reads_ms=800)
+    killed = kill("n2", 10, healed_ms)
+    invocation = Op(index=0, time=90 * MS, process=NEMESIS, type="invoke", f="stop-kill")
+    completion = msgspec.structs.replace(invocation, time=healed_ms * MS, type="ok", value={"fault": killed.fault})
+    events = sorted([*history.events, invocation, completion], key=lambda op: op.time or 0)
+    numbered = [msgspec.structs.replace(op, index=index) for index, op in enumerate(events)]
+    steps = counterexample_steps(History(history.header, numbered), [killed])
+    assert ("n2 is killed." in steps) == is_shown
