@@ -183,6 +183,8 @@ class NightlyEntry:
             text = f"{title}: {lower_first(text)}"
         if self.first.since != self.first.last or self.first.state in ("open", "flaky"):
             text += f" since {self.first.since}"
+        if not self.first.tonight:
+            text = f"Not seen in this nightly run. Earlier: {text}"
         return sanitize(text, DETAIL_MAX)
 
     @property

@@ -216,3 +216,18 @@ def test_only_what_an_expected_anomaly_implies_is_expected(
     expected = Anomaly("read-your-writes", "read-your-writes", "")
     record = record_anomalies(tmp_path, 2, expected, Anomaly(anomaly, guarantee, ""))
     assert summary(replace(record, expect="shows", finds=(expected.name,))).exit_code() == exit_code
+
+
+def test_a_new_failure_has_the_note_on_earlier_faults() -> None:
+    note = "Not shown: 1 earlier fault, which may matter too."
+    counterexamples = {"s/2-kill": replace(NEW.counterexamples["s/2-kill"], explanation=note)}
+    nightly = NightlySummary(nightly=NEW.nightly, triage=NEW.triage, problems=(), counterexamples=counterexamples)
+    assert note in render_nightly(nightly).decode()
+
+
+def test_an_open_finding_says_when_this_nightly_run_did_not_see_it() -> None:
+    failed = make_record(1, "kill", "lost-write")
+    fixed = summary(failed, make_record(2, "kill"))
+    still_failing = summary(failed, make_record(2, "kill", "lost-write"))
+    assert "Not seen in this nightly run. Earlier: lost-write" in format_nightly_summary(fixed)
+    assert "Not seen" not in format_nightly_summary(still_failing)

@@ -25,7 +25,7 @@ from splitbrain.reports.counterexample.logs import COMMON_EVENTS, Origin, find_s
 from splitbrain.reports.counterexample.nodes import build_node_rows
 from splitbrain.reports.counterexample.picture import draw_counterexample
 from splitbrain.reports.counterexample.sources import LogEvent
-from splitbrain.reports.counterexample.structure import AnomalyGroup, LogLine, NodeRow
+from splitbrain.reports.counterexample.structure import AnomalyGroup, LogLine, NodeRow, Why
 from splitbrain.reports.html import timeline_data
 from splitbrain.reports.html.page import Content, render_html
 from splitbrain.reports.html.picture import draw_counterexample as draw_for_page
@@ -550,3 +550,12 @@ def test_a_fault_is_shown_if_it_was_still_being_healed_when_the_write_began(heal
     numbered = [msgspec.structs.replace(op, index=index) for index, op in enumerate(events)]
     steps = counterexample_steps(History(history.header, numbered), [killed])
     assert ("n2 is killed." in steps) == is_shown
+
+
+def test_the_badge_does_not_blame_the_configuration_for_what_the_plan_requires() -> None:
+    history = record(MISSED)
+    result = analyze(history, suite_of(history.header), Budget(30.0), title="made")
+    why = Why(guaranteed=True, text="Your plan requires durability, which rules this out.", reason="")
+    counterexample = msgspec.structs.replace(build(history), why=why)
+    page = render_html(Content(result=result, history=history, counterexample=counterexample))
+    assert "Violates a required guarantee" in page
