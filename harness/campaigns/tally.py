@@ -10,6 +10,7 @@ from splitbrain.archive.manifests import write_exit_code
 from splitbrain.archive.store import Run
 from splitbrain.base import shutdown
 from splitbrain.base.errors import SplitbrainError
+from splitbrain.base.words import format_outcome_count
 from splitbrain.harness.campaigns.planned_runs import WorkerResult
 from splitbrain.harness.campaigns.statistics import describe_rate
 from splitbrain.verdicts.verdict import FAILED, INTERRUPTED_CODE, are_enough_decided
@@ -70,7 +71,7 @@ class RunTally:
 
     def format_outcomes(self) -> str:
         """Format the counts: "2 untested, 10 valid"."""
-        return ", ".join(f"{count} {outcome}" for outcome, count in sorted(self.outcomes.items()))
+        return ", ".join(format_outcome_count(count, outcome) for outcome, count in sorted(self.outcomes.items()))
 
     def describe_rate(self) -> str:
         """Describe how often such runs contradict what is expected, with the confidence interval."""

@@ -15,6 +15,7 @@ from splitbrain.base import shutdown, system_files
 from splitbrain.base.errors import BudgetError, HistoryError, SplitbrainError
 from splitbrain.base.output import escape_line
 from splitbrain.base.progress import reporting_to
+from splitbrain.base.words import format_outcome_count
 from splitbrain.formats.reader import list_histories
 from splitbrain.harness.analysis import suites
 from splitbrain.harness.analysis.options import CheckOptions, parse_session_definition
@@ -170,7 +171,7 @@ def _check_several(args: argparse.Namespace, pool: Pool | None) -> int:
     """Print a report for each history, and then a summary. No other outcome hides a violation."""
     outcomes, codes = zip(*(_report_one_of_several(path, args, pool) for path in args.paths), strict=True)
     if not args.json:
-        counts = ", ".join(f"{count} {outcome}" for outcome, count in Counter(outcomes).items())
+        counts = ", ".join(format_outcome_count(count, outcome) for outcome, count in Counter(outcomes).items())
         sys.stdout.write(f"{len(outcomes)} histories: {counts}\n")
         for path, outcome in zip(args.paths, outcomes, strict=True):
             if outcome != "valid":

@@ -68,7 +68,7 @@ def _describe_system(name: str) -> Iterator[str]:
         yield f"official   {system.image.format(version='VERSION')} for {name}@VERSION{oldest}"
     yield f"workloads  {', '.join(find_workloads(name))}"
     if failover := find_failover(name):
-        yield f"failover  --nemesis {failover}"
+        yield f"failover   --nemesis {failover}"
 
 
 def find_workloads(system: str) -> list[str]:

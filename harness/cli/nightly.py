@@ -197,7 +197,7 @@ def parse_configurations(
         fields = written.fields
         if system_files.is_file(fields.get("system", "")):
             fields["system"] = allow_system_file(directory / fields["system"])
-        args, completed = plan_arguments.parse_fields(words, fields)
+        args, completed = plan_arguments.parse_fields(words, fields, caller=build_parser())
         for name in _ONLY_FOR_RUN:
             if getattr(args, name):
                 what = "a second file" if name == "plan" else format_flag(name)

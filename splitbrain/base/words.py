@@ -18,6 +18,17 @@ def format_count(number: int, noun: str, plural: str = "") -> str:
     return f"{format_number(number)} {noun}"
 
 
+def format_outcome_count(number: int, outcome: str) -> str:
+    """Format how many runs or histories had an outcome.
+
+    >>> format_outcome_count(1, "violation"), format_outcome_count(3, "violation"), format_outcome_count(3, "valid")
+    ('1 violation', '3 violations', '3 valid')
+    """
+    if outcome == "violation":
+        return format_count(number, outcome)
+    return f"{format_number(number)} {outcome}"
+
+
 def format_failovers(count: int | None) -> str:
     """Return "7 failovers" or "no failover"; "" if the count is unknown."""
     if count is None:

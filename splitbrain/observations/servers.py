@@ -288,7 +288,12 @@ def quote_log(log: str) -> str:
 
     >>> quote_log("starting\\n\\nout of disk\\nsplitbrain: the server exited with code 1\\n")
     'starting / out of disk'
+
+    The lines that underline code in a traceback are left out:
+
+    >>> quote_log("    parse(line)\\n    ~~~~~^^^^^^\\nValueError")
+    'parse(line) / ValueError'
     """
-    lines = [line.strip() for line in log.splitlines() if line.strip()]
+    lines = [line.strip() for line in log.splitlines() if line.strip().strip("^~")]
     own_lines = [line for line in lines if not EXIT_NOTE.match(line)]
     return " / ".join(own_lines[-LAST_LINES:]) or "its log is empty"

@@ -430,3 +430,8 @@ def test_a_number_that_is_too_large_is_rejected_with_its_limit(options, message,
 def test_the_short_help_of_run_has_the_recovery_limit(capsys):
     main(["run", "--help"])
     assert "  --recovery-limit " in capsys.readouterr().out
+
+
+def test_list_aligns_the_failover_of_a_system(capsys):
+    assert main(["list", "postgres"]) == 0
+    assert "\nfailover   --nemesis " in capsys.readouterr().out

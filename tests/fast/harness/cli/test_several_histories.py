@@ -37,6 +37,7 @@ def _files(tmp_path, monkeypatch):
     ("words", "code", "summary"),
     [
         ("good good", 0, "2 histories: 2 valid"),
+        ("bad bad", 1, "2 histories: 2 violations violation bad violation bad"),
         ("bad --model register good", 1, "2 histories: 1 violation, 1 valid violation bad"),
         ("-- -missing good", 254, "2 histories: 1 rejected, 1 valid rejected -missing"),
         ("pairs pairs-with-key", 1, "2 histories: 1 rejected, 1 violation rejected pairs violation pairs-with-key"),

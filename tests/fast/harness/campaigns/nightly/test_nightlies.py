@@ -99,6 +99,11 @@ def test_an_argument_that_a_nightly_cannot_honour_is_rejected(word: str) -> None
         list_plans(read_nightly(ROOT / "examples" / "nightly.toml"), [word], 1)
 
 
+def test_a_mistyped_option_gets_a_suggestion_from_the_nightly_command() -> None:
+    with pytest.raises(UsageError, match=r"splitbrain nightly: unknown option --failon\. Did you mean '--fail-on'"):
+        list_plans(read_nightly(ROOT / "examples" / "nightly.toml"), ["--failon", "new"], 1)
+
+
 def test_a_configuration_overrides_its_plan_file_which_overrides_the_shared_plan(tmp_path: Path) -> None:
     (tmp_path / "mine.toml").write_text('nodes = 3\nrate = 7\noptions = { replication = "async", keys = 2 }\n')
     (tmp_path / "nightly.toml").write_text(
