@@ -416,7 +416,7 @@ def print_main_table(path: Path, operations: int) -> None:
 
     # Histories with violations.
     stale = build_history(generate(operations, stale_share=1 / 1000))
-    print_row("staleness, one read in 1,000 behind its session", stale, Staleness(k_max=2))
+    print_row("staleness, one read in 1,000 behind its session", stale, Staleness())
     stale = build_history(generate(operations, stale_share=1 / 20))
     for checker in (ReadYourWrites(), TWO_GUARANTEES, Sessions(), Pram()):
         print_row(f"{format_name(checker)}, one read in 20 behind", stale, checker)

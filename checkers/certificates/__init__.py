@@ -6,7 +6,7 @@ only the declaration of a model, which specifies the object.
     registers, objects, counters    linearizability
     sequential                      sequential consistency
     sessions                        session guarantees, PRAM and causal consistency, with `session_*`
-    staleness, eventual             bounded staleness; eventual consistency
+    eventual                        eventual consistency
     durability, durable_appends     acknowledged writes survive
     transactions                    isolation levels, with `transaction_*` and `repeated_values`
     invariants, total_queue         final sets, unique ids, banks, queues and other simple invariants

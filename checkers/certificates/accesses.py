@@ -1,4 +1,4 @@
-"""Finds the write that each read returned, for the verifiers of session guarantees, staleness and durability.
+"""Finds the write that each read returned, for the verifiers of session guarantees and durability.
 
 A compare-and-set that succeeded is a write; one that failed and returned the current value is a read. A read returned
 the only write of its value that had begun. If there are several, the versions decide, provided they are consistent:

@@ -2,7 +2,6 @@
 
 samples     collects the reads and the completed writes of a history
 missed      counts the writes that each read missed
-zones       measures whole keys whose writes have no versions
 checker     the verdict, with statistics for each node and fault
 """
 

@@ -1,4 +1,4 @@
-"""Counts how many completed writes each read missed, and finds the first and the newest of them.
+"""Counts how many completed writes each read missed, and finds the first of them.
 
     k(r)      1 + the number of writes of the key that are newer than what r returned and had ended before r began
     delta(r)  the time from the end of the first of them to the beginning of r; 0 if there is none
@@ -54,15 +54,14 @@ class CompletedWrites:
 
 @dataclass(frozen=True)
 class MissedCounts:
-    """The writes that each read missed, as int64 columns of shape (reads,). A read that missed nothing has (1, -1, -1).
+    """The writes that each read missed, as int64 columns of shape (reads,). A read that missed nothing has (1, -1).
 
     Attributes:
-        first, newest: Of the missed writes, the first to end and the one of highest rank; indices into the writes.
+        first: The missed write that ended first, as an index into the writes.
     """
 
     k: Column
     first: Column
-    newest: Column
 
 
 def count_missed(reads: ReadsToCheck, writes: CompletedWrites) -> MissedCounts:
@@ -72,7 +71,6 @@ def count_missed(reads: ReadsToCheck, writes: CompletedWrites) -> MissedCounts:
     missed = MissedCounts(
         k=np.ones(read_count, np.int64),
         first=np.full(read_count, -1, np.int64),
-        newest=np.full(read_count, -1, np.int64),
     )
     if not write_count or not read_count:
         return missed
@@ -92,7 +90,6 @@ def count_missed(reads: ReadsToCheck, writes: CompletedWrites) -> MissedCounts:
     rank_codes = rank_codes[by_rank]
     key = reads.key[stale]
     first_newer = np.searchsorted(rank_codes, key * span + read_rank[stale], side="right")
-    missed.newest[stale] = by_rank[np.searchsorted(rank_codes, key * span + highest_completed[stale])]
     missed.first[stale] = _find_first_to_end(writes, by_rank)[first_newer]
     missed.k[stale] = 1 + _count_newer(writes, by_rank, key, reads.began[stale], first_newer)
     return missed

@@ -8,30 +8,14 @@ as completed when the first read of it ends. Reads that are wrong, or cannot be 
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
-from splitbrain.checkers.sessions.columns import Column
-from splitbrain.checkers.sessions.trace import NOTHING, UNKNOWN, ReadTrace, build_trace
+from splitbrain.checkers.sessions.trace import NOTHING, UNKNOWN, build_trace
 from splitbrain.checkers.staleness.missed import CompletedWrites, MissedCounts, ReadsToCheck, count_missed
-from splitbrain.checkers.staleness.zones import FOREVER, KeyOperations
 from splitbrain.history import History
 from splitbrain.history.operations import NEVER
-
-
-class UnversionedKey(NamedTuple):
-    """The operations on a key without versions.
-
-    Attributes:
-        by_index, by_time: With event indices, and with nanoseconds. `by_time` is None if the history has no timestamps.
-        read_rows: The rows of its reads in `history.operations`.
-    """
-
-    by_index: KeyOperations
-    by_time: KeyOperations | None
-    read_rows: Column
 
 
 @dataclass
@@ -42,7 +26,6 @@ class Samples:
         is_exact: bool (reads,), whether versions make the measurements of each read exact.
         versioned_key_count: The number of keys with consistent versions.
         left_out_count: The number of reads that could not be traced to one write.
-        unversioned: The keys that have neither versions nor ambiguous reads, by their code.
     """
 
     reads: ReadsToCheck
@@ -52,7 +35,6 @@ class Samples:
     key_count: int
     versioned_key_count: int
     left_out_count: int
-    unversioned: dict[int, UnversionedKey]
 
 
 def collect_samples(history: History) -> Samples:
@@ -85,35 +67,4 @@ def collect_samples(history: History) -> Samples:
         key_count=len(trace.keys),
         versioned_key_count=int(trace.trusted[trace.keys].sum()),
         left_out_count=int(trace.reads.sum()) - len(traced),
-        unversioned=_group_unversioned(trace, np.concatenate([completed, traced])),
     )
-
-
-def _group_unversioned(trace: ReadTrace, numbers: Column) -> dict[int, UnversionedKey]:
-    """Group some operations of the trace by key. Keep only the keys without versions and without ambiguous reads."""
-    keys = np.setdiff1d(trace.keys[~trace.trusted[trace.keys]], trace.key[trace.ambiguous])
-    if not len(keys):
-        return {}
-    numbers = numbers[np.isin(trace.key[numbers], keys)]
-    numbers = numbers[np.lexsort((numbers, trace.key[numbers]))]
-    groups = np.split(numbers, np.searchsorted(trace.key[numbers], keys[1:]))
-    return {key: _build_unversioned_key(trace, group) for key, group in zip(keys.tolist(), groups, strict=True)}
-
-
-def _build_unversioned_key(trace: ReadTrace, numbers: Column) -> UnversionedKey:
-    rows = trace.row[numbers]
-    is_read = trace.reads[numbers]
-    # Number the values in order of their writes. The initial one, whose write is -1, gets 0 even if it was never read.
-    write_of_value = np.where(is_read, trace.source[numbers], numbers)
-    value = np.searchsorted(np.union1d(write_of_value, [-1]), write_of_value)
-    has_ended = trace.response[numbers] != NEVER
-    end = np.where(has_ended, trace.response[numbers], FOREVER)
-    by_index = KeyOperations(is_read=is_read, value=value, begin=trace.invoke[numbers], end=end)
-
-    operations = trace.history.operations
-    begin_ns = operations.invoke_ns[rows]
-    end_ns = np.where(has_ended, operations.response_ns[rows], FOREVER)
-    by_time = None
-    if np.all(begin_ns >= 0) and np.all(end_ns >= 0):
-        by_time = by_index._replace(begin=begin_ns, end=end_ns)
-    return UnversionedKey(by_index=by_index, by_time=by_time, read_rows=rows[is_read])

@@ -27,7 +27,6 @@ from splitbrain.checkers.sessions import (
     Sequential,
     WritesFollowReads,
 )
-from splitbrain.checkers.staleness import Staleness
 from splitbrain.checkers.transactions.checker import Transactions
 from splitbrain.history import Header, History
 from splitbrain.history.op import Op
@@ -198,7 +197,6 @@ SESSIONS = (
     Causal(),
     CausalConvergent(),
     Sequential(),
-    Staleness(k_max=1),
 )
 
 

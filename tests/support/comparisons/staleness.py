@@ -10,13 +10,11 @@ from splitbrain.history import Header, History
 from tests.support.oracle import staleness as oracle
 from tests.support.oracle.guarantees import Case
 from tests.support.oracle.replicas import Sessions as Replicas
-from tests.support.oracle.verification import verify
 
 VERSIONS = ("none", "global", "key")
 
 
 def compare_staleness(seeds):
-    answers = Counter()
     largest_ks = Counter()
     for seed in seeds:
         events = Replicas(seed).history(most=10, keys=2, versions=VERSIONS[seed % 3])
@@ -31,19 +29,16 @@ def compare_staleness(seeds):
             expected.pop(int(trace.invoke[entry.read]), None)
         assert measure_reads(history) == expected, seed
 
-        k_max = 1 + seed % 3 if seed % 2 else None
-        delta_ms_max = 3.0 if seed % 5 == 0 else None
-        verdict = Staleness(k_max=k_max, delta_ms_max=delta_ms_max).check(history, Budget(60))
-        assert verify(history, verdict) == [], seed
-        too_stale = count_reads_above(expected.values(), k_max, delta_ms_max)
-        assert (verdict.answer == "invalid") == (too_stale > 0), seed
-        assert verdict.counts.get("anomalies", 0) == too_stale, seed
-
-        answers[verdict.answer] += 1
-        largest_k = max((k for k, _ in expected.values()), default=1)
+        if not expected:
+            continue
+        largest_k = max(k for k, _ in expected.values())
+        largest_delta = max(delta for _, delta in expected.values())
+        verdict = Staleness().check(history, Budget(60))
+        assert verdict.counts["stale_reads"] == sum(k > 1 for k, _ in expected.values()), seed
+        assert verdict.counts["k_max"] == largest_k, seed
+        assert verdict.measures["delta_ms_max"] == largest_delta, seed  # events are a millisecond apart
         largest_ks[largest_k] += 1
-    seeds.note(answers["invalid"], answers["valid"] + answers["invalid"])
-    assert min(answers["valid"], answers["invalid"]) > len(seeds) // 50
+    seeds.note(largest_ks.total() - largest_ks[1], largest_ks.total())
     assert min(largest_ks[2], largest_ks[3]) > len(seeds) // 50
 
 
@@ -59,14 +54,3 @@ def measure_reads(history):
             delta = int(began - samples.writes.ended[first_missed])
         measures[invocation] = (k, delta)
     return measures
-
-
-def count_reads_above(measures, k_max, delta_ms_max):
-    """Count the reads that exceed a bound. Events are a millisecond apart, so delta is in milliseconds too."""
-    count = 0
-    for k, delta in measures:
-        exceeds_k = k_max is not None and k > k_max
-        exceeds_delta = delta_ms_max is not None and delta > delta_ms_max
-        if exceeds_k or exceeds_delta:
-            count += 1
-    return count

@@ -15,19 +15,16 @@ from splitbrain.checkers.durability.checker import Durability
 from splitbrain.checkers.eventual.checker import Eventual
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.sessions import Causal, CausalConvergent, Definition, Sequential, Sessions
-from splitbrain.checkers.sessions.trace import build_trace
-from splitbrain.checkers.staleness import Staleness
 from splitbrain.checkers.transactions.checker import Transactions
 from splitbrain.checkers.transactions.durability import DurableAppends
 from splitbrain.formats.reader import read_history
-from splitbrain.history import Header, History
+from splitbrain.history import Header
 from splitbrain.history.op import Op
 from splitbrain.randomness import streams
 from tests.support import ROOT
 from tests.support.comparisons import delivery, sessions
 from tests.support.comparisons.durability import RegisterEventMaker, draw_noisy_versions
 from tests.support.comparisons.registers import KINDS as REGISTERS
-from tests.support.comparisons.staleness import count_reads_above
 from tests.support.comparisons.structures import KINDS as STRUCTURES
 from tests.support.oracle import (
     broker,
@@ -44,7 +41,6 @@ from tests.support.oracle import (
     repeated_values,
     sequential,
     session_models,
-    staleness,
     store,
     structures,
     transactions,
@@ -188,22 +184,6 @@ def make_versioned_session(seed: int) -> Case:
     return Case(Sessions(asked, case.definition), case.history.header, case.history.events, holds)
 
 
-def make_staleness(seed: int) -> Case:
-    header = Header(1, "register")
-    k_max, delta_ms_max = Random(seed).choice([(1, None), (2, None), (None, 6), (2, 10)])
-
-    def holds(events: list[Op]) -> bool | None:
-        trace = build_trace(History(header, events))
-        trusted = trace.trusted[trace.keys]
-        if trace.impossible or trusted.any() != trusted.all():
-            return None
-        by_millisecond = guarantees.Case([replace(op, index=op.time // 10**6) for op in events])
-        return not count_reads_above(staleness.per_read(by_millisecond, trusted.all()).values(), k_max, delta_ms_max)
-
-    events = Replicas(seed).history(most=10, keys=1, versions="key" if seed % 2 else "none")
-    return Case(Staleness(k_max=k_max, delta_ms_max=delta_ms_max), header, events, holds)
-
-
 def make_durability(seed: int) -> Case:
     maker = RegisterEventMaker(Random(seed), lambda _, number: number)
     versions, written = draw_noisy_versions(maker), []
@@ -261,7 +241,6 @@ MAKERS = {
     "delivery_example": make_delivery_example,
     "unordered_queue": make_unordered_queue,
     "model": make_model,
-    "staleness": make_staleness,
     "durability": make_durability,
     "durable_appends": make_durable_appends,
     "queue": partial(make_structure, ("queue",)),

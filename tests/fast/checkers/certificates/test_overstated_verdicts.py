@@ -7,7 +7,6 @@ from splitbrain.base import registry
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.delivery.kafka import LogConsistency
 from splitbrain.checkers.sessions import Causal, CausalConvergent, ReadYourWrites
-from splitbrain.checkers.staleness import Staleness
 from splitbrain.checkers.transactions.durability import DurableAppends
 from splitbrain.history import History
 from splitbrain.history.op import FINAL_READS, NEMESIS
@@ -218,15 +217,7 @@ def lost_append():
     return DurableAppends(), script.history()
 
 
-def stale_read():
-    script = Script()
-    script.write(0, 1)
-    script.write(0, 2)
-    script.read(1, 1)
-    return Staleness(k_max=1), script.history()
-
-
-@pytest.mark.parametrize("build", [invented_element, lost_append, stale_read])
+@pytest.mark.parametrize("build", [invented_element, lost_append])
 def test_an_unknown_rule_is_refuted(build):
     checker, history = build()
     verdict = check(checker, history)

@@ -299,9 +299,8 @@ def test_an_undecided_extra_checker_does_not_change_the_outcome():
     assert alone.headline == "No guarantee was checked."
 
 
-def test_staleness_is_a_measure_unless_a_bound_is_set():
+def test_staleness_is_left_out_of_the_headline():
     assert check_busy_history(VALID, Staleness()).headline == "Says held."
-    assert check_busy_history(VALID, Staleness(k_max=9)).headline == "Says and staleness held."
 
 
 @pytest.mark.parametrize(("unknown", "outcome"), [((0,), "inconclusive"), ((), "violation")])

@@ -17,7 +17,6 @@ from splitbrain.checkers.core.compose import run_checker
 from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.linearizability import Linearizability
 from splitbrain.checkers.sessions import Causal, CausalConvergent, Pram, ReadYourWrites, Sequential, Sessions
-from splitbrain.checkers.staleness import Staleness
 from splitbrain.checkers.transactions.checker import Transactions
 from splitbrain.history import Header, History
 from splitbrain.history.operations import INFO, NEVER, OK
@@ -80,7 +79,7 @@ def fake_stack():
     return random_structures.FakePool("push", "pop", newest=True, puts=0.6)
 
 
-SESSIONS = (Sessions(), ReadYourWrites(), Pram(), Causal(), CausalConvergent(), Sequential(), Staleness(k_max=1))
+SESSIONS = (Sessions(), ReadYourWrites(), Pram(), Causal(), CausalConvergent(), Sequential())
 
 
 def build_cases():
