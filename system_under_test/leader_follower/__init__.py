@@ -19,7 +19,7 @@ Read `core/` in this order. The first five lines are the pattern, and the others
     reads.py, rounds.py                      how a leader confirms its leadership before it serves a read
     store.py, commands.py, objects.py        the state machine to which the log is applied
     sessions.py, forwarding.py, fencing.py   retried writes, writes sent to followers, outdated leaders
-    lease.py, transfer.py, paxos.py          reads without messages, planned handover, another way to elect
+    lease.py, paxos.py                       reads without messages, another way to elect
     snapshots.py                             how the log is kept short
     membership.py, changes.py, autopilot.py  who belongs to the cluster
 

@@ -67,8 +67,6 @@ def _find_rejection(state: State, request: Request) -> str | None:
         return "not-leader"
     if state.disk_full:
         return "disk-full"
-    if state.transfer is not None:
-        return "transfer-in-progress"
     if not state.is_ready_leader():
         return "not-ready"
     if state.joining is not None or (state.is_changing() and not state.has_bug("changes-overlap")):

@@ -21,9 +21,9 @@ With election `none`, the first node is always the leader, and each of its resta
 
 from __future__ import annotations
 
-from . import autopilot, changes, lease, paxos, transfer
+from . import autopilot, changes, lease, paxos
 from .leading import become_leader, check_quorum
-from .messages import TimeoutNow, VoteRequest, VoteResponse
+from .messages import VoteRequest, VoteResponse
 from .replication import broadcast
 from .roles import become_follower, restart_election_timer, save_hard_state
 from .state import State
@@ -41,7 +41,6 @@ def start(state: State) -> None:
 
 def tick(state: State) -> None:
     """Handle timers: a follower starts an election, a leader sends heartbeats and checks its quorum."""
-    transfer.expire(state)
     changes.expire(state)
     autopilot.tick(state)
     if state.role == "leader":
@@ -55,7 +54,7 @@ def tick(state: State) -> None:
 
 def on_vote_request(state: State, source: str, message: VoteRequest) -> None:
     """Grant or reject the vote or pre-vote that `source` requests."""
-    bound_by_lease = lease.is_promised(state, message.released)
+    bound_by_lease = lease.is_promised(state)
     if message.pre_vote:
         # A pre-vote only says "I would vote for you". It changes nothing here.
         granted = _is_electable(state, message) and not _has_leader(state) and not bound_by_lease
@@ -89,13 +88,6 @@ def on_vote_response(state: State, source: str, message: VoteResponse) -> None:
         _count_votes(state)
 
 
-def on_timeout_now(state: State, source: str, message: TimeoutNow) -> None:
-    """Campaign without a pre-vote, because the leader is transferring its leadership to this node."""
-    from_current_leader = message.generation == state.generation and source == state.leader
-    if from_current_leader and state.role == "follower" and state.is_member():
-        _start_election(state, released=message.generation)
-
-
 def _on_election_timeout(state: State) -> None:
     # A removed node may still have to campaign: until its removal is committed, the others may need its log
     # (Raft thesis, 4.2.2).
@@ -113,18 +105,18 @@ def _start_pre_vote(state: State) -> None:
     _request_votes(state, _next_generation(state), pre_vote=True)
 
 
-def _start_election(state: State, released: int = 0) -> None:
-    """Enter the next generation and request votes. `released` is as in `VoteRequest`."""
+def _start_election(state: State) -> None:
+    """Enter the next generation and request votes."""
     if state.configuration.election == "paxos":
-        paxos.propose(state, released)
+        paxos.propose(state)
         return
     _increment_generation(state)
     state.note(f"standing for election in generation {state.generation}")
     state.role = "candidate"
-    _request_votes(state, state.generation, pre_vote=False, released=released)
+    _request_votes(state, state.generation, pre_vote=False)
 
 
-def _request_votes(state: State, generation: int, *, pre_vote: bool, released: int = 0) -> None:
+def _request_votes(state: State, generation: int, *, pre_vote: bool) -> None:
     state.leader = None
     state.votes = {state.configuration.name}
     restart_election_timer(state)  # if no majority responds in time, the node tries again
@@ -134,7 +126,6 @@ def _request_votes(state: State, generation: int, *, pre_vote: bool, released: i
         last_generation=last_generation,
         last_index=last_index,
         pre_vote=pre_vote,
-        released=released,
     )
     for peer in state.other_members():
         state.send(peer, request)

@@ -13,9 +13,6 @@ even if all clocks drift by `drift_ppm` (d) in the worst direction:
 Any electing majority shares a node with that majority. That node's promise has expired by then, and so has the leader's
 lease. A restarted node has forgotten its promise, so it waits for one full lease.
 
-A leader that transfers leadership first releases its lease for the rest of its generation. The candidate's `released`
-field says so, and only then may followers vote early.
-
 `wall` measures leases on wall clocks, as many systems did, to show the danger. A jump at a follower ends its promise
 early, a backward jump at the leader extends its lease, and two nodes serve reads.
 
@@ -27,7 +24,7 @@ from __future__ import annotations
 
 from . import rounds
 from .messages import Request
-from .state import NEVER_NS, State
+from .state import State
 
 # ── the follower's side ──────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -42,15 +39,11 @@ def promise(state: State) -> None:
     """Grant or renew the lease of the current leader."""
     if state.configuration.lease != "off":
         state.promised_until_ns = state.lease_clock_ns() + state.configuration.lease_ns
-        state.promised_generation = state.generation
 
 
-def is_promised(state: State, released: int = 0) -> bool:
-    """Whether a lease keeps this node out of elections. `released` is a generation whose leader gave up its lease."""
+def is_promised(state: State) -> bool:
+    """Whether a lease keeps this node out of elections."""
     if state.configuration.lease == "off":
-        return False
-    # That leader was elected, so the leases of all earlier generations had expired.
-    if released and released >= state.promised_generation:
         return False
     if state.has_bug("lease-not-honoured"):
         return False
@@ -64,7 +57,7 @@ def is_promised(state: State, released: int = 0) -> bool:
 
 def renew(state: State) -> None:
     """Extend the lease from the latest round that a majority has acknowledged."""
-    if state.configuration.lease == "off" or state.lease_released:
+    if state.configuration.lease == "off":
         return
     round_start = state.round_starts.get(rounds.find_confirmed_round(state))
     if round_start is not None:
@@ -73,13 +66,7 @@ def renew(state: State) -> None:
 
 def holds(state: State) -> bool:
     """Return whether no other node can lead now, as far as the clocks can be trusted."""
-    return state.role == "leader" and not state.lease_released and state.lease_clock_ns() < state.lease_until_ns
-
-
-def release(state: State) -> None:
-    """Give up the lease for the rest of this generation, so that a node that knows of it may be elected immediately."""
-    state.lease_released = True
-    state.lease_until_ns = -NEVER_NS
+    return state.role == "leader" and state.lease_clock_ns() < state.lease_until_ns
 
 
 def covers_read(state: State, request: Request) -> bool:

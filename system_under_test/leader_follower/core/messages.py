@@ -77,8 +77,6 @@ class VoteRequest(NamedTuple):
     last_generation: int
     last_index: int
     pre_vote: bool
-    released: int = 0
-    """The generation whose leader released its lease for this candidate; 0 if none did."""
 
 
 class VoteResponse(NamedTuple):
@@ -97,8 +95,6 @@ class PrepareRequest(NamedTuple):
     members_generation: int
     members_index: int
     """The version of the proposer's newest membership change."""
-    released: int = 0
-    """As in a VoteRequest."""
 
 
 class PrepareResponse(NamedTuple):
@@ -140,12 +136,6 @@ class Decided(NamedTuple):
 
     generation: int
     leader: str
-
-
-class TimeoutNow(NamedTuple):
-    """Tells the target of a leadership transfer to campaign immediately, as in Raft."""
-
-    generation: int
 
 
 class AppendRequest(NamedTuple):
@@ -231,7 +221,6 @@ Message = (
     | AcceptRequest
     | AcceptResponse
     | Decided
-    | TimeoutNow
     | AppendRequest
     | AppendResponse
     | SnapshotRequest

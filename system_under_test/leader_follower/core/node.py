@@ -33,7 +33,6 @@ from . import (
     responses,
     snapshots,
     status,
-    transfer,
     writes,
 )
 from .log import Log
@@ -62,7 +61,6 @@ from .messages import (
     SnapshotResponse,
     Started,
     Tick,
-    TimeoutNow,
     Vote,
     VoteRequest,
     VoteResponse,
@@ -150,8 +148,6 @@ class StoreNode:
             deadline_ns = min(state.heartbeat_deadline_ns, state.quorum_deadline_ns, state.autopilot_due_ns)
         else:
             deadline_ns = state.election_deadline_ns
-        if state.transfer is not None:
-            deadline_ns = min(deadline_ns, state.transfer.deadline_ns)
         if state.joining is not None:
             deadline_ns = min(deadline_ns, state.joining.deadline_ns)
         for queue in (state.reads_next, state.reads_in_round, state.reads_by_token):
@@ -178,8 +174,6 @@ class StoreNode:
             replication.on_append(state, source, message)
         elif isinstance(message, AppendResponse):
             replication.on_response(state, source, message)
-            if state.transfer is not None:
-                transfer.on_progress(state)
             if state.joining is not None:
                 changes.on_progress(state)
         elif isinstance(message, SnapshotRequest):
@@ -201,8 +195,6 @@ class StoreNode:
                 election.on_vote_request(self.state, source, message)
             case VoteResponse() if message.pre_vote or not by_paxos:
                 election.on_vote_response(self.state, source, message)
-            case TimeoutNow():
-                election.on_timeout_now(self.state, source, message)
             case PrepareRequest() if by_paxos:
                 paxos.on_prepare(self.state, source, message)
             case PrepareResponse() if by_paxos:
@@ -229,9 +221,7 @@ class StoreNode:
         # All other requests change something, so an outdated node must not accept them.
         if fencing.reject_if_outdated(state, request):
             return
-        if request.f == "transfer":
-            transfer.on_transfer(state, request)
-        elif request.f in ("add-node", "remove-node"):
+        if request.f in ("add-node", "remove-node"):
             changes.on_change(state, request)
         elif state.configuration.forward and state.role != "leader":
             forwarding.forward(state, request)

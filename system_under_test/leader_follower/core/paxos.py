@@ -62,7 +62,7 @@ def next_generation(state: State) -> int:
     return state.generation
 
 
-def propose(state: State, released: int = 0) -> None:
+def propose(state: State) -> None:
     """Phase 1: promise this node's own ballot, then ask the others for promises."""
     generation = next_generation(state)
     if generation > state.generation:
@@ -89,7 +89,6 @@ def propose(state: State, released: int = 0) -> None:
         number=number,
         members_generation=members_generation,
         members_index=members_index,
-        released=released,
     )
     _send_to_others(state, request)
     _count_promises(state)
@@ -99,7 +98,7 @@ def on_prepare(state: State, source: str, message: PrepareRequest) -> None:
     """Promise the ballot, unless the proposer is outdated, a lease forbids it, or a larger ballot was promised."""
     is_new_generation = message.generation > state.generation
     has_old_members = (message.members_generation, message.members_index) < state.memberships[-1].version
-    bound_by_lease = is_new_generation and lease.is_promised(state, message.released)
+    bound_by_lease = is_new_generation and lease.is_promised(state)
     if message.generation < state.generation or has_old_members or bound_by_lease:
         _reject_prepare(state, source, message, promised_number=0)
         return

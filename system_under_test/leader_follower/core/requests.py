@@ -19,7 +19,7 @@ from .commands import ARGUMENTS, CHANGES, SIZE_LIMITS, BadRequest, build_command
 from .messages import NO_VERSION, Request, Version
 from .reads import MODES, REPLICA_KEYS_MAX
 
-OPERATIONS = ("read", "read-replica", "status", "transfer", *CHANGES, *ARGUMENTS)
+OPERATIONS = ("read", "read-replica", "status", *CHANGES, *ARGUMENTS)
 
 
 def request_id(frame: dict[str, Any]) -> int | None:

@@ -6,7 +6,7 @@ This is how a deposed leader finds out.
 
 from __future__ import annotations
 
-from . import responses, transfer
+from . import responses
 from .messages import SaveHardState
 from .state import NEVER_NS, State
 
@@ -38,7 +38,6 @@ def follow(state: State, leader: str | None) -> None:
     if leader is not None:
         state.known_generation = state.generation
         state.proposal = None
-        transfer.on_leader(state)
 
 
 def save_hard_state(state: State) -> None:
@@ -79,7 +78,6 @@ def _resign(state: State, successor: str | None) -> None:
     state.round_starts.clear()
     state.log_ends.clear()
     state.lease_until_ns = -NEVER_NS
-    state.lease_released = False
     state.heartbeat_deadline_ns = NEVER_NS
     state.quorum_deadline_ns = NEVER_NS
     state.replication_due = False

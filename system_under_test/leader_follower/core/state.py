@@ -55,14 +55,6 @@ class MembershipChange(NamedTuple):
         return self.version[1]
 
 
-class Transfer(NamedTuple):
-    """A leadership transfer in progress. The leader rejects writes meanwhile."""
-
-    target: str
-    deadline_ns: int
-    reference: Reference
-
-
 class Joining(NamedTuple):
     """A node that is brought up to date before it becomes a member."""
 
@@ -210,8 +202,6 @@ class State:
     # As a follower: the lease that it has granted (`lease.py`).
     promised_until_ns: int = -NEVER_NS
     """Until then, on the lease's clock, this node does not help to elect another leader."""
-    promised_generation: int = 0
-    """The generation of the leader that holds that promise."""
 
     # Freshness, for reads with bounded staleness (`rounds.py`).
     fresh_ns: int = -NEVER_NS
@@ -235,9 +225,6 @@ class State:
     # As a leader: its lease, and changes of the cluster.
     lease_until_ns: int = -NEVER_NS
     """Until then, on the lease's clock, no other node can be elected."""
-    lease_released: bool = False
-    """Whether the lease was released for a transfer. It is not renewed in the same generation."""
-    transfer: Transfer | None = None
     joining: Joining | None = None
     autopilot_due_ns: int = NEVER_NS
 

@@ -40,7 +40,6 @@ def describe_node(state: State) -> dict[str, Any]:
         "members": state.members,
         "lag_ms": lag_ms,
         "lease_ms": lease_ms,
-        "transferring_to": None if state.transfer is None else state.transfer.target,
         "joining": None if state.joining is None else state.joining.name,
         "followers": {name: _describe_follower(state, name) for name in state.followers},
     }

@@ -24,8 +24,6 @@ def submit(state: State, reference: Reference, command: list[Any]) -> None:
     """
     if state.role != "leader":
         responses.reject(state, reference, "not-leader")
-    elif state.transfer is not None:
-        responses.reject(state, reference, "transferring")
     elif state.disk_full:
         responses.reject(state, reference, "disk-full")
     elif len(state.writes) >= WAITING_WRITES_MAX:

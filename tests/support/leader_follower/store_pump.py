@@ -66,7 +66,7 @@ class Pump:
     Args:
         drift: The error of each clock's rate, as a fraction.
         jumps_ms: The largest jump of a wall clock.
-        changes: Whether clients also change the membership and transfer leadership.
+        changes: Whether clients also change the membership.
         modes: The operations and read modes that clients choose from.
     """
 
@@ -120,7 +120,7 @@ class Pump:
 
         # Counts with which tests show that a run did what they are about.
         self.held = 0  # leases seen
-        self.changed = 0  # membership changes and transfers
+        self.changed = 0  # membership changes
         self.snapshots = 0
         self.installed = 0  # snapshots that replaced a log
         self.fenced = 0
@@ -370,8 +370,8 @@ class Pump:
         return reference
 
     def ask_change(self) -> None:
-        """Ask the leader to add a node, remove one, or transfer leadership."""
-        f = self.random.choice(["add-node", "remove-node", "transfer"])
+        """Ask the leader to add or remove a node."""
+        f = self.random.choice(["add-node", "remove-node"])
         self.next_reference += 1
         self.asked[self.next_reference] = {"f": f, "key": "", "mode": f, "floor": NO_VERSION}
         request = Request((0, self.next_reference), f, self.random.choice(self.names))

@@ -31,14 +31,13 @@ def acknowledgement(generation, *, index, round=0):
     return AppendResponse(generation=generation, matched=True, index=index, round=round)
 
 
-def vote_request(generation, *, log_end=NO_VERSION, pre_vote=False, released=0):
+def vote_request(generation, *, log_end=NO_VERSION, pre_vote=False):
     last_generation, last_index = log_end
     return VoteRequest(
         generation=generation,
         last_generation=last_generation,
         last_index=last_index,
         pre_vote=pre_vote,
-        released=released,
     )
 
 

@@ -20,7 +20,7 @@ def statuses_and_errors(effects):
     return [(reply.response["status"], reply.response.get("error")) for reply in of_type(effects, Reply)]
 
 
-@pytest.mark.parametrize(("f", "value"), [("write", 5), ("delete", None), ("open", None), ("transfer", None)])
+@pytest.mark.parametrize(("f", "value"), [("write", 5), ("delete", None), ("open", None), ("remove-node", None)])
 def test_a_leader_that_gets_a_request_with_a_newer_generation_rejects_and_steps_down(f, value):
     node = make_node()
     generation = elect(node)

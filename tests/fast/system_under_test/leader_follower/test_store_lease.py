@@ -144,17 +144,6 @@ def test_a_restarted_node_does_not_vote_for_a_whole_lease(generation):
     assert node.handle(Received("n3", vote_request(generation=4, log_end=(5, 5))), 410 * MS)[-1].message.granted
 
 
-def test_a_follower_votes_early_only_if_its_leader_released_the_lease():
-    node = make_node("n2", lease="monotonic", lease_ms=400)
-    node.handle(Started(), 0)
-    node.handle(Received("n1", append_request(generation=2, round=1)), 100 * MS)
-    (rejection,) = node.handle(Received("n3", vote_request(generation=3, log_end=(5, 5), released=1)), 110 * MS)
-    assert not rejection.message.granted
-    assert node.handle(Received("n3", vote_request(generation=3, log_end=(5, 5), released=2)), 111 * MS)[
-        -1
-    ].message.granted
-
-
 # ── the leader's trust ───────────────────────────────────────────────────────────────────────────────────────────────
 
 

@@ -1,10 +1,9 @@
-"""Membership changes, leadership transfer, and the status of a node."""
+"""Membership changes and the status of a node."""
 
 import pytest
 
 from splitbrain.system_under_test.leader_follower.core import membership
 from splitbrain.system_under_test.leader_follower.core.messages import (
-    Decided,
     Entry,
     Persisted,
     Received,
@@ -13,14 +12,12 @@ from splitbrain.system_under_test.leader_follower.core.messages import (
     Send,
     Started,
     Tick,
-    TimeoutNow,
     VoteResponse,
 )
 from splitbrain.system_under_test.leader_follower.core.status import describe_node
 from tests.fast.system_under_test.leader_follower.message_builders import (
     acknowledgement,
     append_request,
-    vote_request,
 )
 from tests.support.leader_follower.leaders import FOUR, leader, make_durable
 from tests.support.leader_follower.nodes import elect, make_node, of_type
@@ -77,7 +74,6 @@ def test_adding_a_silent_node_times_out():
         ("add-node", "n9", "no-address: n9"),
         ("add-node", "n2", "member-already: n2"),
         ("remove-node", "n4", "no-member: n4"),
-        ("transfer", "n4", "no-member: n4"),
         ("add-node", None, "no-address: None"),
     ],
 )
@@ -85,7 +81,7 @@ def test_an_impossible_change_is_rejected(f, name, error):
     assert ask(leader(), f, name) == [error]
 
 
-@pytest.mark.parametrize("f", ["add-node", "remove-node", "transfer"])
+@pytest.mark.parametrize("f", ["add-node", "remove-node"])
 def test_only_a_leader_changes_anything(f):
     node = make_node(nodes=FOUR)
     node.handle(Started(), 0)
@@ -169,73 +165,6 @@ def test_sync_waits_for_all_members_and_no_others():
     node.handle(Request((1, 2), "write", "x", 5), 480 * MS)
     assert outcomes(make_durable(node, 2, "n1", "n2")) == []
     assert outcomes(make_durable(node, 2, "n3")) == ["ok"]
-
-
-# ── handing over ─────────────────────────────────────────────────────────────────────────────────────────────────────
-
-
-def test_a_transfer_waits_for_the_successor_to_catch_up_and_releases_the_lease():
-    node = leader(lease="monotonic")
-    node.handle(Request((1, 2), "write", "x", 5), 456 * MS)
-    effects = send_request(node, "transfer", "n2")
-    assert outcomes(effects) == []
-    assert of_type(effects, Send) == []
-    assert node.state.lease_until_ns > 460 * MS
-    assert ask(node, "write", "x", number=3) == ["transferring"]
-    assert ask(node, "transfer", "n3", number=4) == ["transfer-in-progress"]
-    effects = make_durable(node, 2, "n1", "n2")
-    assert Send("n2", TimeoutNow(generation=1)) in effects
-    assert node.state.lease_released
-    assert node.state.lease_until_ns < 0
-    node.handle(Received("n2", vote_request(generation=2, log_end=(1, 2), released=1)), 480 * MS)
-    assert outcomes(node.handle(Received("n2", append_request(generation=2, previous=(1, 2), round=1)), 490 * MS)) == [
-        "ok"
-    ]
-
-
-def test_the_successor_campaigns_without_a_pre_vote():
-    node = make_node("n2")
-    node.handle(Started(), 0)
-    node.handle(Received("n1", append_request(generation=1, round=1)), 1)
-    assert node.handle(Received("n3", TimeoutNow(generation=1)), 2) == []
-    sent = of_type(node.handle(Received("n1", TimeoutNow(generation=1)), 3), Send)
-    assert [send.message for send in sent] == [vote_request(generation=2, released=1)] * 2
-
-
-def test_a_transfer_works_under_paxos():
-    node = make_node("n2", election="paxos", lease="monotonic")
-    node.handle(Started(), 0)
-    node.handle(Received("n1", append_request(generation=1, round=1)), 1)
-    sent = of_type(node.handle(Received("n1", TimeoutNow(generation=1)), 3), Send)
-    assert {(send.message.generation, send.message.released) for send in sent} == {(2, 1)}
-    node.handle(Received("n3", Decided(generation=2, leader="n2")), 4)
-    assert node.state.role == "leader"
-
-
-def test_a_transfer_that_times_out_is_abandoned():
-    node = leader(lease="monotonic")
-    make_durable(node, 1, "n1", "n2")
-    ask(node, "transfer", "n2")
-    answers = []
-    for time_ms in range(480, 900, 20):
-        node.handle(Received("n2", acknowledgement(generation=1, index=1, round=3)), time_ms * MS)
-        answers += outcomes(node.handle(Tick(), time_ms * MS))
-    assert answers == ["not-transferred"]
-    assert node.state.role == "leader"
-    assert node.state.lease_until_ns < 0, "votes may be under way: no lease again in this generation"
-    assert ask(node, "write", "x", time_ms=900) == []
-
-
-def test_a_transfer_reports_that_another_node_won():
-    node = leader()
-    ask(node, "transfer", "n2")
-    assert outcomes(node.handle(Received("n3", append_request(generation=2, previous=(1, 1), round=1)), 480 * MS)) == [
-        "other-leader: n3"
-    ]
-
-
-def test_a_transfer_to_the_leader_itself_succeeds_immediately():
-    assert ask(leader(), "transfer", "n1") == ["ok"]
 
 
 # ── status ───────────────────────────────────────────────────────────────────────────────────────────────────────────

@@ -1,6 +1,5 @@
 """Every way to elect and every way to read, in whole runs on the simulated environment, under all faults together."""
 
-import asyncio
 import json
 
 import pytest
@@ -84,7 +83,7 @@ def test_bounded_reads_violate_the_session_guarantees(run_json):
 
 
 @pytest.mark.parametrize("election", ["raft", "paxos"])
-def test_nodes_are_added_and_removed_and_leadership_is_transferred(election):
+def test_nodes_are_added_and_removed(election):
     environment = simulated(7, None)
     options = {option.name: option.default for option in SYSTEM.options}
     options |= {"members": "n1,n2,n3", "election": election, "lease": "monotonic"}
@@ -101,17 +100,14 @@ def test_nodes_are_added_and_removed_and_leadership_is_transferred(election):
 
             await SYSTEM.wait_ready(cluster, options, 10)
             assert (await ask("write", "x", 5))[1] == "ok"
-            assert (await ask("add-node", "n4"))[1] == "ok"
-            old_leader, answer = await ask("transfer", "n4")
-            assert old_leader != "n4"
+            leader, answer = await ask("add-node", "n4")
             assert answer == "ok"
-            await asyncio.sleep(0.3)
-            assert await SYSTEM.leader(cluster) == "n4"
-            assert await ask("remove-node", old_leader) == ("n4", "ok")
-            status = (await request_once(cluster.address("n4"), {"f": "status"}, 1))["value"]
-            assert set(status["members"]) == {"n1", "n2", "n3", "n4"} - {old_leader}
-            assert set(status["followers"]) == {"n1", "n2", "n3"} - {old_leader}
-            assert await ask("write", "x", 6) == ("n4", "ok")
+            removed = min({"n1", "n2", "n3"} - {leader})
+            assert await ask("remove-node", removed) == (leader, "ok")
+            status = (await request_once(cluster.address(leader), {"f": "status"}, 1))["value"]
+            assert set(status["members"]) == {"n1", "n2", "n3", "n4"} - {removed}
+            assert set(status["followers"]) == set(status["members"]) - {leader}
+            assert await ask("write", "x", 6) == (leader, "ok")
 
     loop = environment.new_event_loop()
     try:
