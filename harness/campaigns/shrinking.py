@@ -189,7 +189,8 @@ class _TrialCampaign(Campaign):
 
     def wants_run(self, planned_run: _TrialRun, result: WorkerResult[TrialOutcome]) -> bool:
         trial = planned_run.trial
-        return result.facts == "same" and (trial.is_confirmation or trial.candidate not in self.failing)
+        is_better = trial.is_confirmation and not self.is_late()  # the time limit interrupts the last runs
+        return result.facts == "same" and (is_better or trial.candidate not in self.failing)
 
     def add(self, planned_run: _TrialRun, result: WorkerResult[TrialOutcome]) -> None:
         trial = planned_run.trial

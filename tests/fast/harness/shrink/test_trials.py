@@ -2,10 +2,12 @@
 
 from collections.abc import Callable
 from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
 
 from splitbrain import run_plan
+from splitbrain.harness.campaigns.shrinking import _TrialCampaign
 from splitbrain.harness.publishing.counterexamples import build_counterexample_within
 from splitbrain.harness.shrink.finding import Wanted
 from splitbrain.harness.shrink.summary import describe_trials
@@ -97,3 +99,11 @@ def test_another_anomaly_or_a_run_without_responses_is_not_the_finding(finding):
     other = run_plan({**PLAN, "workload": "counter", "faults": [], "options": {"bug": "increment-outside-log"}})
     dead = run_plan({"time_limit_s": 0.2, "faults": [], "operations": []})
     assert [wanted.classify(run.result) for run in (finding, other, dead)] == ["same", "other", "unknown"]
+
+
+@pytest.mark.parametrize("time_left_s", [0, 10])
+def test_a_confirmation_that_the_time_limit_interrupts_replaces_no_stored_run(time_left_s):
+    campaign = _TrialCampaign(Mock(time_left_s=time_left_s))
+    trial = Mock(is_confirmation=True)
+    campaign.failing[trial.candidate] = Mock()
+    assert campaign.wants_run(Mock(trial=trial), Mock(facts="same")) == bool(time_left_s)
