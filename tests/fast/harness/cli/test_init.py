@@ -24,7 +24,7 @@ def empty_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(ComposeEnvironment, "explain_unusable", lambda _self, _options: None)
     monkeypatch.setattr(ComposeEnvironment, "register_secrets", lambda _self, _options: None)
-    monkeypatch.setattr(ComposeEnvironment, "count", lambda _self, _options: 3)
+    monkeypatch.setattr(ComposeEnvironment, "count_machines", lambda _self, _options: 3)
     monkeypatch.setattr(ComposeEnvironment, "list_services", lambda _self, _options: ())
 
 

@@ -85,7 +85,7 @@ def resolve_with_services(monkeypatch: pytest.MonkeyPatch, **fields: Any) -> Any
     services = (Service(name="web", is_called=True, is_hit=False), db, db)
     monkeypatch.setattr(ComposeEnvironment, "explain_unusable", lambda _self, _options: None)
     monkeypatch.setattr(ComposeEnvironment, "register_secrets", lambda _self, _options: None)
-    monkeypatch.setattr(ComposeEnvironment, "count", lambda _self, _options: 3)
+    monkeypatch.setattr(ComposeEnvironment, "count_machines", lambda _self, _options: 3)
     monkeypatch.setattr(ComposeEnvironment, "list_services", lambda _self, _options: services)
     return prepare_test({"on": "compose", "options": {"call": "web", "client": "redis://{host}:{port}"}, **fields})
 
