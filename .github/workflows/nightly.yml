@@ -36,7 +36,7 @@ jobs:
         replication: [quorum, sync, async]
         case:
           - name: partitions and clock skew
-            flags: --nemesis partition,clock-skew --target leader --check linearizability,read-your-writes,monotonic-reads
+            flags: --nemesis partition,clock-skew --check linearizability,read-your-writes,monotonic-reads
             accept: { quorum: "0", sync: "0", async: "1" }
           - name: partition
             flags: --nemesis partition

@@ -263,7 +263,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
         if not self.failover_wait_s:
             return self.time_limit_s
         attempts = 1 + self.nodes  # the first, and then at most one for each node
-        return attempts * self.failover_wait_s + 2 * self.time_limit_s
+        return attempts * (self.failover_wait_s + self.time_limit_s)
 
     @property
     def default_check_timeout_s(self) -> float:

@@ -32,6 +32,7 @@ from splitbrain.harness.faults.schedule.scenarios import (
     join_scenarios,
     repeat_shuffled,
 )
+from splitbrain.harness.faults.schedule.script import BLOCKED_LEADER_S
 from splitbrain.harness.faults.targets import ALL_COORDINATORS, ONE_APPLICATION, ONE_COORDINATOR
 from splitbrain.interfaces.lifecycle import Lifecycle
 from splitbrain.observations.profile import GUESS_S
@@ -107,7 +108,7 @@ def can_fail_over(plan: Plan, lifecycle: Lifecycle) -> bool:
 def choose_wait_s(plan: Plan, lifecycle: Lifecycle) -> float:
     """Return how long the first failover may take, if the time limit does not matter."""
     wait_s = FAILOVER_ELECTIONS * lifecycle.elect_s
-    return wait_s if plan.options.get("election_time") else max(wait_s, WAIT_S_MIN)
+    return max(wait_s, BLOCKED_LEADER_S if plan.options.get("election_time") else WAIT_S_MIN)
 
 
 def sample_failovers(plan: Plan, lifecycle: Lifecycle, random: Random, *, keeps_data: bool) -> tuple[PlannedFault, ...]:
@@ -126,7 +127,7 @@ def sample_failovers(plan: Plan, lifecycle: Lifecycle, random: Random, *, keeps_
 def _add_turns(faults: tuple[PlannedFault, ...], node_count: int) -> tuple[PlannedFault, ...]:
     """Add further attempts at the first failover, which the script skips unless the leader is unknown.
 
-    With them, every node is isolated once after the first attempt, which may have come too early for the cluster.
+    The retry and these attempts isolate each node once. The first does not count: the cluster may not have been ready.
     """
     first, retry, *rest = (list(group) for _, group in groupby(faults, key=lambda fault: fault.scenario))
     turns = []

@@ -29,7 +29,7 @@ import msgspec
 from splitbrain.generator import BUSY, Context, Generator
 from splitbrain.generator.lift import Next, next_op
 from splitbrain.generator.timing import SECOND_NS, TimeLimit
-from splitbrain.harness.faults.schedule.script import NO_SUCCESSOR
+from splitbrain.harness.faults.schedule.script import RETRIED
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.observations.upgrades import UPGRADE_OVER
 
@@ -109,7 +109,7 @@ class WithOvertime(msgspec.Struct, frozen=True):
         needed_ns = min(AFTER_FAILOVER_NS, limited.length_ns // 2)
         if event.starts:
             needed_ns += self.failover_waits_ns[index]
-        elif NO_SUCCESSOR in event.value and index == min(self.failover_waits_ns):
+        elif RETRIED in event.value and index < max(self.failover_waits_ns):
             needed_ns = limited.length_ns  # enough for the pause before the next attempt
         return msgspec.structs.replace(limited, end_ns=max(limited.length_ns, (event.time or 0) + needed_ns))
 

@@ -62,9 +62,11 @@ CLUSTER_READY: Final = "cluster-ready"
 """The `f` of the event that announces that the cluster has recovered from the faults so far."""
 NO_SUCCESSOR: Final = "no_successor"
 """A field of the operation that heals a fault with `wait_s`: true if no successor came, though it had time to."""
+RETRIED: Final = "retried"
+"""Likewise: true if another attempt follows, provided that the list has one."""
 
-Stage = Literal["waiting", "starting", "in force", "stopping", "over", "given up"]
-_INJECTED: Final[tuple[Stage, ...]] = ("in force", "stopping", "over")
+Stage = Literal["waiting", "starting", "active", "stopping", "over", "given up"]
+_INJECTED: Final[tuple[Stage, ...]] = ("active", "stopping", "over")
 
 
 class FaultState(msgspec.Struct, frozen=True, kw_only=True):
@@ -257,9 +259,9 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
 
     def _plan_next(self) -> FaultScript:
         """Find the next start and the next stop. Only an event changes them, and `op` is called far more often."""
-        active_kinds = self._find_kinds(("starting", "in force", "stopping"))
+        active_kinds = self._find_kinds(("starting", "active", "stopping"))
         injected_kinds = self._find_kinds(_INJECTED)
-        is_first = not self._find_kinds(("over", "in force"))
+        is_first = not self._find_kinds(("over", "active"))
         starts = []
         stops = []
         for index, state in self.states.items():
@@ -270,7 +272,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
                 start_ns = max(start_ns, state.not_before_ns)
                 if not self._is_too_late(index, start_ns, injected_kinds):
                     starts.append(Due(start_ns, index))
-            elif state.stage == "in force":
+            elif state.stage == "active":
                 stop_ns = self._find_stop_ns(index)
                 if stop_ns is not None:
                     stops.append(Due(max(stop_ns, state.not_before_ns), index))
@@ -467,7 +469,12 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         return value
 
     def _build_stop_value(self, index: int) -> dict[str, Any]:
-        return {"planned": index, NO_SUCCESSOR: True} if self._lacks_successor(index) else {"planned": index}
+        value: dict[str, Any] = {"planned": index}
+        if self._lacks_successor(index):
+            value[NO_SUCCESSOR] = True
+        if self.faults[index].wait_s and self._needs_another_attempt():
+            value[RETRIED] = True
+        return value
 
     def _lacks_successor(self, index: int) -> bool:
         """Whether an attempt at the first failover has had no election, although its wait is long enough for one."""
@@ -520,7 +527,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         stage = script.states[index].stage
         if self.faults[index].until:
             others = self.awaiting_successor - {index}
-            awaiting = others | {index} if stage == "in force" else others
+            awaiting = others | {index} if stage == "active" else others
             script = replace(script, awaiting_successor=awaiting, writers=frozenset())
         if self.keeps_pauses and stage == "over":
             return replace(script, last_healed=index)._await_ready(now_ns)._keep_pause(index, now_ns)
@@ -536,14 +543,12 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         if completion.type == "fail" and completion.error != NOTHING_TO_HEAL:
             retry_ns = now_ns + RETRY_NS
             if state.stage == "stopping":
-                return replace(state, stage="in force", not_before_ns=retry_ns)
+                return replace(state, stage="active", not_before_ns=retry_ns)
             if self._gives_up(index, now_ns):
                 return replace(state, stage="given up", began_ns=now_ns, ended_ns=now_ns)
             return replace(state, stage="waiting", not_before_ns=retry_ns, rejections=state.rejections + 1)
         if state.stage == "stopping" and completion.type == "info" and state.failed_heals < HEAL_RETRIES:
-            return replace(
-                state, stage="in force", not_before_ns=now_ns + RETRY_NS, failed_heals=state.failed_heals + 1
-            )
+            return replace(state, stage="active", not_before_ns=now_ns + RETRY_NS, failed_heals=state.failed_heals + 1)
         if state.stage != "starting":
             return replace(state, stage="over", ended_ns=now_ns)
 
@@ -553,7 +558,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         has_targeted_leader = completion.value.get("roles") == ["leader"]
         only_leader = min(self.leaders) if len(self.leaders) == 1 else None
         leader = node if has_targeted_leader else only_leader
-        state = replace(state, stage="in force", began_ns=now_ns, node=node, leader=leader)
+        state = replace(state, stage="active", began_ns=now_ns, node=node, leader=leader)
         if leader is not None and self.leaders and leader not in self.leaders:
             return replace(state, elected_ns=now_ns)
         return state
@@ -675,13 +680,13 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
             # In a split brain, the old leader acknowledges writes too.
             is_from_old_leader = state.leader is not None and event.node == state.leader
             has_successor = (state.elected_ns is not None and not is_from_old_leader) or self.is_leader_hidden
-            if state.stage == "in force" and has_successor and state.served_ns is None:
+            if state.stage == "active" and has_successor and state.served_ns is None:
                 state = replace(state, served_ns=now_ns)
-            is_partitioned = state.stage == "in force" and find_fault(self.faults[index].kind).effect == "partitions"
+            is_partitioned = state.stage == "active" and find_fault(self.faults[index].kind).effect == "partitions"
             if is_partitioned and state.served_ns and event.node == state.node and state.served_alone_ns is None:
                 state = replace(state, served_alone_ns=now_ns)
             writes = self.faults[index].writes
-            if state.stage == "in force" and state.missed_writes < writes and event.node != state.node:
+            if state.stage == "active" and state.missed_writes < writes and event.node != state.node:
                 missed_writes = state.missed_writes + 1
                 lagged_ns = now_ns if missed_writes == writes else None
                 state = replace(state, missed_writes=missed_writes, missed_ns=now_ns, lagged_ns=lagged_ns)
@@ -698,7 +703,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         for index in (*self.scenario, *self.awaiting_successor):
             state = states[index]
             is_successor = bool(leaders) and state.leader not in leaders
-            if state.stage == "in force" and state.elected_ns is None and is_successor:
+            if state.stage == "active" and state.elected_ns is None and is_successor:
                 states[index] = replace(state, elected_ns=now_ns)
                 until = self.faults[index].until
                 is_leader_lagging = until == "lagged" and state.node == state.leader

@@ -170,6 +170,8 @@ class TriggerWatch:
     def _fire(self, waiting: _TriggerCount, node: str) -> None:
         if self._try_inject_now(waiting.fault, waiting.trigger, node):
             self._phases.direct_injections[waiting.index] = node
+            if find_fault(waiting.fault.kind).is_partition:
+                self._partitions.add(waiting.index)
         value = {"planned": waiting.index, "node": node}
         self._announce(Op(process=NEMESIS, type="info", f=TRIGGERED, time=self._now_ns(), value=value))
 

@@ -18,6 +18,6 @@
     final_reads         finds the final reads where none is marked
     initial_value       finds the value at which registers seem to start
 
-`adapt` applies those that change events. The reader calls it for every file that we did not write ourselves.
+`adapters.adapt` applies those that change events. The reader calls it for every file that we did not write ourselves.
 The reader imports a parser only when it meets a file that needs it.
 """

@@ -153,4 +153,4 @@ def test_a_leader_that_blocks_and_then_continues_alone_is_a_split_brain(tmp_path
             self.serves_alone_s = math.inf if now_s() >= self.isolated_s + 10 else 0.5
             return super().open_data(node)
 
-    assert explain(run_servers(SemiSynchronous(), tmp_path, rate=100)).headline == "Split brain"
+    assert explain(run_servers(SemiSynchronous(), tmp_path, {"election_time": 2}, rate=100)).headline == "Split brain"
