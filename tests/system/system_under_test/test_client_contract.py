@@ -188,11 +188,14 @@ def test_fail_was_not_applied_ok_once_and_info_at_most_once(subjects: list[Subje
     async def check(subject: Subject, update: int) -> None:
         outcomes = set()
         async with subject.open() as observer, subject.open(proxied=True) as client:
-            for lost in range(1, 30):
+            lost = 1
+            for _ in range(30):
                 completion, applied = await lose_response(subject, client, observer, update, lost)
                 assert applied in {"fail": [0], "ok": [1], "info": [0, 1]}[completion.type], (lost, completion)
                 outcomes.add((completion.type, applied))
-                if completion.type == "ok":
+                if completion.type != "ok":
+                    lost += 1
+                elif lost > 1:  # otherwise, the lost response may have been a heartbeat of the driver
                     break
         assert ("ok", 1) in outcomes and len(outcomes) > 1, (completion, outcomes)
 

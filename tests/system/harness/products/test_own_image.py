@@ -141,6 +141,7 @@ def test_groups_start_in_order_and_reach_each_other(tmp_path):
 
 
 @pytest.mark.extended
+@pytest.mark.real_time  # beside another cluster, a new primary can take a minute to serve
 @pytest.mark.parametrize(("synchronous", "verdict"), [("false", "writes are gone"), ("true", "VALID ✓")])
 def test_the_patroni_example_loses_writes_unless_replication_is_synchronous(synchronous, verdict, tmp_path, capsys):
     example = ROOT / "examples" / "patroni"

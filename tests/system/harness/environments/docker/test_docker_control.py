@@ -57,7 +57,8 @@ def test_a_lost_connection_is_reopened(up: Up) -> None:
 def test_a_node_restarted_externally_is_reached_again(up: Up) -> None:
     """sshd's children end, so the connection is lost without a clean close on our side."""
     engine("exec", up.container("n2"), "pkill", "-f", "sshd: root")
-    assert up.do(up.control.check("n2", ["echo", "here"])) == "here\n"
+    # The command may be sent before the loss is noticed, and then only a repeatable one is retried.
+    assert up.do(up.control.check("n2", ["echo", "here"], repeatable=True)) == "here\n"
 
 
 def test_a_killed_agent_fails_its_commands_and_is_replaced(up: Up) -> None:
