@@ -658,7 +658,9 @@ def _note_an_unchanged_leader(run: RecordedRun) -> Iterator[CoverageGap]:
         return
     if run.changes_of_leader or run.is_leaderless:
         return
-    hint = " Leave out --time-limit to wait for one." if run.plan.failovers and not run.plan.failover_wait_s else ""
+    may_elect = run.plan.can_elect and run.plan.options.get("elects") is not False
+    has_time_limit = run.plan.failovers and not run.plan.failover_wait_s
+    hint = " Leave out --time-limit to wait for one." if may_elect and has_time_limit else ""
     if _count_inferred_changes(run):
         yield CoverageGap(
             _describe_leaders(run), is_tolerated=True, caveat="no failover was confirmed", rule=UNCHANGED_LEADER
@@ -671,8 +673,8 @@ def _note_an_unchanged_leader(run: RecordedRun) -> Iterator[CoverageGap]:
         caveat = NO_FAILOVER if could_failover and run.changes_of_leader == 0 else ""
         is_tuned = not run.plan.failovers and not run.plan.faults
         was_isolated = any(fault.roles == (LEADER,) and fault.facts.effect == "partitions" for fault in run.faults)
-        if caveat and is_tuned and (run.plan.target != AUTO_TARGET or not was_isolated):
-            hint = " To wait for one, leave out --target and the fault times."
+        if caveat and may_elect and is_tuned and (run.plan.target != AUTO_TARGET or not was_isolated):
+            hint = " If failover is automatic, a run without --target and time settings waits for one."
         yield CoverageGap(
             f"No leader change was observed.{hint}",
             is_tolerated=True,

@@ -288,6 +288,11 @@ class PlannedFault(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unkno
         """Whether `at_s` alone determines when it starts."""
         return self.after is None and not self.scenario
 
+    @property
+    def is_first_failover(self) -> bool:
+        """Whether it is an attempt at the run's first failover."""
+        return self.wait_s > 0
+
     def without_trigger(self) -> PlannedFault:
         """Return the same fault at a fixed time. If it targeted the node of its trigger, it targets any one node."""
         return msgspec.structs.replace(self, after=None, target="one" if self.target == SAME_NODE else self.target)

@@ -60,7 +60,7 @@ SCENARIO_S: Final = 3.0
 WAIT_S_MIN: Final = 60.0
 """How long the first failover may take if the plan sets no election time. Patroni's defaults need about 45 s."""
 FIRST_WAIT_SHARE: Final = 0.6
-"""The most that it may take of a time limit that the user set. The wait for replication may take another third."""
+"""The largest fraction of `--time-limit` that one attempt may take. The wait for replication may take another third."""
 RETRY_PAUSE_S: Final = 10.0
 """The pause before the second attempt. A new cluster may still be discovering its members."""
 FIRST_SKEW_S: Final = (2.0, 5.0)

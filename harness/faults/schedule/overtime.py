@@ -14,7 +14,7 @@ fault would meet idle servers. Likewise, they keep working until a rolling upgra
 has had its follow-up, without which its damage would stay hidden.
 
 If the user has set no time limit, the limit also moves while the first failover is awaited, and ends no sooner than
-`AFTER_FAILOVER_NS` after it.
+`AFTER_FAILOVER_NS` after it, or half the time limit if that is shorter.
 
 Limitations: overtime is at most as long as the main phase itself.
 """

@@ -22,8 +22,8 @@ from splitbrain.plan.script import PlannedFault
 WAIT_SHARE: Final = 1 / 3
 """The largest fraction of the main phase that one wait may take."""
 FAILOVER_ELECTIONS: Final = 4
-"""How many election times the first failover, or a fault outside a scenario, waits for a successor. That time may be
-only a default, and the fault is not repeated with a longer wait. It may take twice the WAIT_SHARE."""
+"""How many election times to wait for a successor. Outside a scenario, the wait is capped at twice WAIT_SHARE.
+`failovers.py` sets the limits of the first failover."""
 ELECTION_NS_MAX: Final = 120 * SECOND_NS
 USUAL_OUTAGE_NS: Final = SECOND_NS
 """An outage up to this length causes no extra pause."""
@@ -89,7 +89,7 @@ class Pace(msgspec.Struct, frozen=True, kw_only=True):
 
     def limit_wait_ns(self, fault: PlannedFault) -> int:
         """Return how long a fault waits for its `until` event."""
-        if fault.wait_s:
+        if fault.is_first_failover:
             return to_ns(fault.wait_s)
         if not fault.scenario:
             return min(FAILOVER_ELECTIONS * self.elect_ns, 2 * self.wait_max_ns) if self.elects else 0

@@ -295,7 +295,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         return {self.faults[index].kind for index in self.scenario}
 
     def _is_first_failover(self, scenario: Sequence[int]) -> bool:
-        return any(self.faults[index].wait_s for index in scenario)
+        return any(self.faults[index].is_first_failover for index in scenario)
 
     def _find_kinds(self, stages: Sequence[Stage]) -> set[str]:
         """Return the types of the faults outside scenarios that are in one of these stages."""
@@ -431,11 +431,11 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         event_ns = state.elected_ns if waits_for_election else state.served_ns
         if event_ns is None or self._may_hide_split_brain(index):
             limit_ns = state.began_ns + self.pace.limit_wait_ns(fault)
-            if fault.wait_s and state.elected_ns is not None and not self.is_leader_guessed:
+            if fault.is_first_failover and state.elected_ns is not None and not self.is_leader_guessed:
                 # Clients may be unable to reach the successor.
                 return min(limit_ns, state.elected_ns + self.pace.wait_max_ns)
             return limit_ns
-        if fault.wait_s:
+        if fault.is_first_failover:
             # The isolated node has timeouts of its own, after which it may continue without a quorum.
             hold_ns = min(to_ns(self.elect_s), self.pace.wait_max_ns // 2)
             if state.node in self.claimants and state.served_alone_ns is None:
@@ -453,7 +453,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         """
         state = self.states[index]
         is_replaced = state.served_ns is not None and state.served_alone_ns is None
-        return bool(self.faults[index].wait_s) and self.is_leader_guessed and not is_replaced
+        return self.faults[index].is_first_failover and self.is_leader_guessed and not is_replaced
 
     def _build_start_value(self, index: int) -> dict[str, Any]:
         """Return the value of the operation that starts a fault. `FaultNemesis` explains its fields."""
@@ -472,7 +472,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
         value: dict[str, Any] = {"planned": index}
         if self._lacks_successor(index):
             value[NO_SUCCESSOR] = True
-        if self.faults[index].wait_s and self._needs_another_attempt():
+        if self.faults[index].is_first_failover and self._needs_another_attempt():
             value[RETRIED] = True
         return value
 
@@ -613,7 +613,7 @@ class FaultScript(msgspec.Struct, frozen=True, kw_only=True):
 
     def _needs_another_attempt(self) -> bool:
         """Whether to try the first failover again after the current scenario: once more, or on each node in turn."""
-        attempts = [index for index, fault in enumerate(self.faults) if fault.wait_s]
+        attempts = [index for index, fault in enumerate(self.faults) if fault.is_first_failover]
         if self.is_leader_hidden:
             has_turns = len(attempts) > 2  # only a run without a fixed time limit has them
             return self.is_leader_guessed and has_turns

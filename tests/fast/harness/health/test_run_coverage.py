@@ -593,3 +593,12 @@ def test_a_long_run_whose_faults_stopped_early_is_untested(idle_s, is_untested):
     script.wait(idle_s)
     add_writes(script, 1)
     assert ("No fault began" in describe_gaps("faults", script, faults=("partition",))) == is_untested
+
+
+@pytest.mark.parametrize(("nodes", "elects", "has_advice"), [(3, True, True), (2, True, False), (3, False, False)])
+def test_only_a_system_that_can_elect_gets_the_advice_to_wait_for_a_failover(nodes, elects, has_advice):
+    script = covered_script()
+    script.event(NEMESIS, "info", LEADER_SEEN, {"node": "n1", "known_by": "status"})
+    requirements = weigh(script, faults=("partition",), nodes=nodes, options={"elects": elects})
+    [gap] = [gap for requirement in requirements.values() for gap in requirement.gaps if gap.caveat]
+    assert ("waits for one" in gap.detail) == has_advice
