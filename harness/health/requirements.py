@@ -227,7 +227,7 @@ def _need_service(run: RecordedRun) -> Iterator[CoverageGap]:
     of_the_phase = f"of the {length_s:.1f} s before the final reads"
     advice = ADVICE_MILDER_FAULTS if run.faults else FIX_ERRORS
     if run.faults and run.plan.failovers:
-        advice = "Give the cluster more time between its failovers: raise --time-limit."
+        advice = "Give the cluster more time between the faults: raise --time-limit."
     last_pause_s = pauses_s[-1]
     # A crash at a file system call fires whether the cluster serves or not, so the cluster's time counts from the last
     # one.
@@ -333,7 +333,8 @@ def _spares_a_majority(fault: FaultWindow, run: RecordedRun) -> bool:
 def _leave_a_majority(simultaneous: Sequence[FaultWindow], run: RecordedRun) -> bool:
     affected_nodes = {node for other in simultaneous for node in other.nodes}
     has_many_sides = any(len(other.sides) > 2 for other in simultaneous)
-    return not leaves_no_majority(affected_nodes, run.plan) and not has_many_sides
+    lacks_leader = run.plan.has_fixed_leader and any(LEADER in other.roles for other in simultaneous)
+    return not (leaves_no_majority(affected_nodes, run.plan) or has_many_sides or lacks_leader)
 
 
 def _has_served_during(fault: FaultWindow, run: RecordedRun) -> bool:
@@ -658,7 +659,7 @@ def _note_an_unchanged_leader(run: RecordedRun) -> Iterator[CoverageGap]:
         return
     if run.changes_of_leader or run.is_leaderless:
         return
-    may_elect = run.plan.can_elect and run.plan.options.get("elects") is not False
+    may_elect = run.plan.can_elect and not run.plan.has_fixed_leader
     has_time_limit = run.plan.failovers and not run.plan.failover_wait_s
     hint = " Leave out --time-limit to wait for one." if may_elect and has_time_limit else ""
     if _count_inferred_changes(run):

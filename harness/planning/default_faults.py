@@ -99,7 +99,7 @@ def with_failovers(test: Test, fields: Collection[str]) -> Plan:
     is_wanted = not is_tuned if plan.failovers is UNSET else plan.failovers
     if not is_wanted or not can_fail_over(plan, lifecycle):
         return plan
-    if "time_limit_s" in fields or "failover_wait_s" in fields:
+    if "time_limit_s" in fields or "failover_wait_s" in fields or plan.has_fixed_leader:
         return replace(plan, failovers=True)
     return replace(plan, failovers=True, failover_wait_s=choose_wait_s(plan, lifecycle))
 

@@ -354,6 +354,11 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
         """Whether a quorum remains without the leader: of the replicas, or of their coordinators."""
         return self.nodes >= (2 if self.has_role(COORDINATOR) else 3)
 
+    @property
+    def has_fixed_leader(self) -> bool:
+        """Whether the plan sets `elects = false`: an isolated leader gets no successor."""
+        return self.options.get("elects") is False
+
     def client_facing_nodes(self) -> tuple[str, ...]:
         """Return the nodes to which clients send operations."""
         return tuple(node for node, service in self.find_services().items() if service.is_called) or self.node_names()

@@ -4,7 +4,7 @@
 
 Most replication bugs need a failover under particular circumstances. So a run has as many variations of a failover as
 the system's speed allows, and most of them overlap with clock skew. Fault types other than partitions and clock skew
-come in the scenarios of `scenarios.py`.
+come in the scenarios of `scenarios.py`. With `elects = false`, nothing waits for a successor.
 
 >>> from splitbrain.randomness.streams import Streams
 >>> plan = Plan(nemesis=("partition", "clock-skew"))
@@ -16,7 +16,7 @@ come in the scenarios of `scenarios.py`.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from itertools import chain, groupby
+from itertools import chain, cycle, groupby
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace
@@ -33,7 +33,7 @@ from splitbrain.harness.faults.schedule.scenarios import (
     repeat_shuffled,
 )
 from splitbrain.harness.faults.schedule.script import BLOCKED_LEADER_S
-from splitbrain.harness.faults.targets import ALL_COORDINATORS, ONE_APPLICATION, ONE_COORDINATOR
+from splitbrain.harness.faults.targets import ALL_COORDINATORS, ONE_APPLICATION, ONE_COORDINATOR, VOTER
 from splitbrain.interfaces.lifecycle import Lifecycle
 from splitbrain.observations.profile import GUESS_S
 from splitbrain.plan import Plan
@@ -55,6 +55,10 @@ OTHER_PARTITIONS: Final = ("splits", "partition-everyone", "bridge")
 """A run that has had all rarer variations gets these too."""
 SPARING_MAJORITY: Final = ("partition-leader", "deaf-leader", "kill-leader", "pause-leader")
 """The scenarios for a system that must not lose its majority: each affects only one node."""
+FIXED_LEADER_SHARE: Final = 0.4
+"""The largest fraction of a run for which a fixed leader is isolated at first. A correct system may be down then."""
+FIXED_LEADER_FAULT_S: Final = (1.0, 2.0)
+"""How long a later fault of such a run lasts, instead of waiting for a successor."""
 SCENARIO_S: Final = 3.0
 """The time that a run needs for each fault type. A shorter run gets timed faults, which shrink to fit."""
 WAIT_S_MIN: Final = 60.0
@@ -98,11 +102,11 @@ GROUP_SKEWS: Final = {
 
 
 def can_fail_over(plan: Plan, lifecycle: Lifecycle) -> bool:
-    """Whether the schedule suits a plan: replicas that elect a leader, a fault that replaces it, and enough time."""
-    has_elections = lifecycle.elects and plan.options.get("leader_command") != "none"
+    """Whether the schedule suits a plan: replicas with a leader, a fault that can remove it, and enough time."""
+    has_leader = (lifecycle.elects or plan.has_fixed_leader) and plan.options.get("leader_command") != "none"
     has_replicas = plan.nodes > 1 and not plan.is_application
     has_time = bool(plan.scenarios) or plan.time_limit_s >= SCENARIO_S * len(plan.nemesis)
-    return has_elections and has_replicas and has_time and any(kind in plan.nemesis for kind in FAILOVER_KINDS)
+    return has_leader and has_replicas and has_time and any(kind in plan.nemesis for kind in FAILOVER_KINDS)
 
 
 def choose_wait_s(plan: Plan, lifecycle: Lifecycle) -> float:
@@ -118,8 +122,12 @@ def sample_failovers(plan: Plan, lifecycle: Lifecycle, random: Random, *, keeps_
         keeps_data: Whether a node is meant to have its data after a restart.
     """
     sampler = _Sampler(plan, lifecycle, random)
-    scenarios = chain(sampler.sample_first(), sampler.sample_rest(keeps_data=keeps_data))
     count_min = 2 + len(plan.nemesis)  # both attempts at the first failover, and a scenario for each type
+    if plan.has_fixed_leader:
+        return join_scenarios(
+            sampler.sample_for_fixed_leader(keeps_data=keeps_data), plan.time_limit_s, random, count_min=count_min
+        )
+    scenarios = chain(sampler.sample_first(), sampler.sample_rest(keeps_data=keeps_data))
     faults = join_scenarios(scenarios, plan.time_limit_s, random, count_min=count_min)
     return _add_turns(faults, plan.nodes) if plan.failover_wait_s and plan.can_elect else faults
 
@@ -180,10 +188,33 @@ class _Sampler:
             if others:
                 yield self._sample_other(next(later))
 
+    def sample_for_fixed_leader(self, *, keeps_data: bool) -> Iterator[SampledScenario]:
+        """Yield a long isolation of the leader, and then the scenarios of `sample_rest` without their waits.
+
+        The isolation outlasts the usual timeouts, after which a node may continue alone.
+        """
+        plan = self._plan
+        if self._kind == "partition":
+            duration_s = min(max(BLOCKED_LEADER_S, self._lifecycle.elect_s), FIXED_LEADER_SHARE * plan.time_limit_s)
+            isolation = self._maker.fault("partition", "leader", round(duration_s, 3))
+            faults = self._add_skew([isolation], LEADER_BACK, self._random.uniform(*FIRST_SKEW_S))
+            yield SampledScenario("partition-leader", faults)
+        # A kill that the user has named must reach the leader, even if that keeps no data.
+        for scenario in self.sample_rest(keeps_data=keeps_data or not plan.scenarios):
+            yield scenario._replace(faults=[self._remove_wait(fault) for fault in scenario.faults])
+
+    def _remove_wait(self, fault: PlannedFault) -> PlannedFault:
+        if fault.until not in ("served", "elected"):
+            return fault
+        return replace(fault, until="", duration_s=round(self._random.uniform(*FIXED_LEADER_FAULT_S), 3))
+
     def _sample_variations(self) -> Iterator[tuple[str, list[PlannedFault]]]:
         if self._kind != "partition":
             while True:
                 yield f"{self._kind}-leader", [self._maker.replace_leader(self._kind)]
+        if self._plan.has_fixed_leader:  # without its leader the system may be down, so followers are isolated too
+            for target in cycle((VOTER, "leader", "random")):
+                yield "partition", [replace(self._maker.replace_leader("partition"), target=target)]
         rarer = self._random.sample(RARER_VARIATIONS, len(RARER_VARIATIONS))
         for rare in repeat_shuffled([*rarer, *OTHER_PARTITIONS], self._random):
             first, second = self._random.sample(VARIATIONS, 2)

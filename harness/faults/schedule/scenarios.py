@@ -149,6 +149,7 @@ class Scenario:
         weight: How often a hunt tries it. One that is mostly contained in others has less than 1, and one that
             hunts compose from a single fault and an overlap or a follow-up has 0.
         needs_disk: Whether a correct system survives it only if its nodes keep their data when they restart.
+        needs_successor: Whether one of its faults starts only after a failover.
         nodes_min: The smallest cluster in which it makes sense.
         causes: The phase into which it puts a node, for crash points (`faults/phases.py`); "" for none.
         suits: Whether it is for replicas of one server, for services (`Plan.is_application`), or for both.
@@ -160,13 +161,16 @@ class Scenario:
     build: Chain
     weight: float = 1.0
     needs_disk: bool = False
+    needs_successor: bool = False
     nodes_min: int = 1
     causes: str = ""
     suits: Suits = "both"
     role: str = ""
 
     def fits(self, plan: Plan) -> bool:
-        """Whether a plan has the nodes that it needs."""
+        """Whether a plan has the nodes and the failover that it needs."""
+        if self.needs_successor and plan.has_fixed_leader:
+            return False
         return plan.nodes >= self.nodes_min and (not self.role or plan.has_role(self.role))
 
 
@@ -180,6 +184,7 @@ def _scenario(
     *,
     weight: float = 1.0,
     needs_disk: bool = False,
+    needs_successor: bool = False,
     nodes_min: int = 2,
     causes: str = "",
     suits: Suits = "replicas",
@@ -193,6 +198,7 @@ def _scenario(
             build=build,
             weight=weight,
             needs_disk=needs_disk,
+            needs_successor=needs_successor,
             nodes_min=nodes_min,
             causes=causes,
             suits=suits,
@@ -216,7 +222,7 @@ def _partition_leader(maker: FaultMaker) -> list[PlannedFault]:
     return [maker.fault("partition", "leader", maker.elections(1.0, 2.5), until="served")]
 
 
-@_scenario("partition-then-kill", "partition kill", weight=MINOR, nodes_min=QUORUM_NODES)
+@_scenario("partition-then-kill", "partition kill", weight=MINOR, needs_successor=True, nodes_min=QUORUM_NODES)
 def _partition_then_kill(maker: FaultMaker) -> list[PlannedFault]:
     """Isolate the leader, then kill its successor.
 
@@ -315,7 +321,7 @@ def _power_all(maker: FaultMaker) -> list[PlannedFault]:
     return [maker.fault("power", "all", maker.elections(0.05, 0.3))]
 
 
-@_scenario("restart-voter", "partition kill", weight=0.6, needs_disk=True, nodes_min=QUORUM_NODES)
+@_scenario("restart-voter", "partition kill", weight=0.6, needs_disk=True, needs_successor=True, nodes_min=QUORUM_NODES)
 def _restart_voter(maker: FaultMaker) -> list[PlannedFault]:
     """Restart the node that has voted for a successor, then isolate the successor instead of the old leader.
 

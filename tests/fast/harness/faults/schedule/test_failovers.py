@@ -33,7 +33,7 @@ def sample(plan, **lifecycle):
         (JOB | {"time_limit_s": 30}, True, False),
         (JOB | {"target": "leader"}, False, False),
         (JOB | {"interval_s": 3}, False, False),
-        (JOB | {"options": {"elects": False}}, False, False),
+        (JOB | {"options": {"elects": False}}, True, False),
         ({"nemesis": ["clock-skew"]}, False, False),
     ],
 )
@@ -76,6 +76,25 @@ def test_a_system_that_needs_its_majority_loses_one_node_at_a_time():
     faults = sample(Plan(nemesis=("partition", "kill", "pause", "power")), may_lose_majority=False)
     assert {fault.target for fault in faults} <= {"leader", "one"}
     assert len({fault.scenario for fault in faults}) == len(faults)
+
+
+@pytest.mark.parametrize("nodes", [2, 3])
+def test_a_fixed_leader_gets_a_long_isolation_and_each_named_fault(nodes, tmp_path):
+    fields = {"nemesis": ["partition", "clock-skew", "kill"], "options": {"election": "none", "elects": False}}
+    result = execute(prepare_test(SHORT | fields | {"nodes": nodes, "time_limit_s": 30}), tmp_path).result
+    assert result.outcome == "valid"
+    assert [(fault.kind, fault.roles) for fault in result.faults[:3]] == [
+        (kind, ("leader",)) for kind in fields["nemesis"]
+    ]
+    assert result.faults[0].stop_ns - result.faults[0].start_ns >= 12e9
+
+
+@pytest.mark.parametrize("keeps_data", [False, True])
+def test_no_fault_waits_for_the_successor_of_a_fixed_leader(keeps_data):
+    plan = Plan(nemesis=("partition", "kill", "pause"), options={"elects": False}, time_limit_s=300)
+    faults = sample_failovers(plan, Lifecycle(elects=False), Streams(1).stream("schedule"), keeps_data=keeps_data)
+    assert not [fault for fault in faults if fault.cue == "replaced" or fault.is_first_failover]
+    assert next(fault.target for fault in faults if fault.kind == "kill") == "leader"
 
 
 def test_a_lagging_follower_returns_only_once_the_leader_is_isolated(tmp_path):
