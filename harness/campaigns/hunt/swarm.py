@@ -21,6 +21,7 @@ from splitbrain.harness.campaigns.hunt.subject import Options, Subject
 from splitbrain.harness.campaigns.hunt.time_use import PHASES
 from splitbrain.harness.campaigns.hunt.trials import Trials
 from splitbrain.harness.clients.choices import ChoicePlaceholder, reopen, with_values
+from splitbrain.harness.faults.targets import with_nodes_for_services
 from splitbrain.harness.planning.resolve import can_stop_early
 from splitbrain.harness.planning.test import Test
 from splitbrain.interfaces.clients import LARGE_VALUE
@@ -133,7 +134,8 @@ class Swarm:
             choice = replace(choice, scenarios=())
         elif self.plan.faults is not None:
             choice = replace(choice, scenarios=tuple(subject.scenarios))
-        plan = self._with_faults(plan, choice, crashes, random)
+        # This plan is stored with the run, so it must equal the one that the worker resolves from it.
+        plan = with_nodes_for_services(self._with_faults(plan, choice, crashes, random))
         if choice.scheduler:
             depth = {"pct_depth": random.choice(PCT_DEPTHS)} if choice.scheduler == "pct" else {}
             plan = replace(plan, world={**plan.world, "scheduler": choice.scheduler, **depth})

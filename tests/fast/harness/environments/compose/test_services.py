@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from splitbrain.base.errors import PlanError, UsageError
+from splitbrain.harness.campaigns.hunt.swarm import Swarm
 from splitbrain.harness.cli.subject import find_subject
 from splitbrain.harness.environments.compose.environment import ComposeEnvironment
 from splitbrain.harness.environments.compose.services import ServiceSelection, choose_network, get_service_name
@@ -88,6 +89,14 @@ def resolve_with_services(monkeypatch: pytest.MonkeyPatch, **fields: Any) -> Any
     monkeypatch.setattr(ComposeEnvironment, "count_machines", lambda _self, _options: 3)
     monkeypatch.setattr(ComposeEnvironment, "list_services", lambda _self, _options: services)
     return prepare_test({"on": "compose", "options": {"call": "web", "client": "redis://{host}:{port}"}, **fields})
+
+
+def test_a_hunt_stores_the_plan_that_its_worker_runs(monkeypatch: pytest.MonkeyPatch) -> None:
+    options = resolve_with_services(monkeypatch).plan.options
+    fields = {"on": "compose", "options": {name: options[name] for name in ("call", "client")}}
+    plan, _ = Swarm(fields | {"scenarios": ["break-connections"]}).sample(1, 20.0)
+    assert plan.faults[0].target == "n2,n3"
+    assert prepare_test(plan).plan == plan
 
 
 def test_the_name_of_a_service_stands_for_its_nodes(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -87,6 +87,12 @@ def test_every_permitted_pair_is_sampled(name):
     assert permitted - sampled == set()
 
 
+@pytest.mark.parametrize("name", SUBJECTS)
+def test_a_worker_runs_the_plan_that_is_stored(name):
+    for plan in sample_plans(SUBJECTS[name], 8):
+        assert prepare_test(plan).plan == plan
+
+
 def test_a_single_node_gets_disk_errors_with_large_values_and_is_restarted_after_each():
     fields = {"system": "etcd", "workload": "register", "nemesis": ("kill", "disk-full"), "options": {"disk": "loop"}}
     plans = [plan for plan in sample_plans(fields, 60) if "disk-full" in plan.nemesis]
