@@ -136,9 +136,9 @@ def _summarize(answer: Answer, counts: Mapping[str, int]) -> str:
     if counts["lost"]:
         findings.append(f"{counts['lost']:,} of {acknowledged} were lost")
     if counts["stale"]:
-        findings.append(f"{counts['stale']:,} were missing from some reads")
+        findings.append(f"{counts['stale']:,} of the elements were missing from some reads")
     if counts["duplicated"]:
-        findings.append(f"{counts['duplicated']:,} were duplicated")
+        findings.append(f"{counts['duplicated']:,} of the elements were duplicated")
     if not findings:
         findings.append(f"{counts['anomalies']:,} inconsistencies between adds and reads")
     return choose_summary(

@@ -29,7 +29,7 @@ from splitbrain.harness.faults.shapes import (
     separate,
     shape_from_links,
 )
-from splitbrain.harness.faults.targets import ALL_COORDINATORS, ClusterView, resolve_links
+from splitbrain.harness.faults.targets import ALL_COORDINATORS, ClusterView, describe_missing, resolve_links
 from splitbrain.interfaces.protocols import BlocksPorts, Link, Net, ReadsFilters
 from splitbrain.plan.groups import APPLICATION, COORDINATOR
 from splitbrain.verdicts.fault_facts import Verbs
@@ -165,7 +165,7 @@ class Partition:
         if self.exact_links is not None:
             links = resolve_links(self.exact_links, self.nodes, view)
             if isinstance(links, str):
-                raise NotNow(f"the cluster has no {links}")
+                raise NotNow(describe_missing(links, view))
             return shape_from_links(links, self.nodes)
         shape = context.planned.partition
         if shape in COORDINATOR_SHAPES:
@@ -192,7 +192,7 @@ class Partition:
     def _require_targets(self, target: str) -> Nodes:
         targets = replace(self._context, target=target).choose_nodes(self.view)
         if not targets:
-            raise NotNow(f"the cluster has no {target}")
+            raise NotNow(describe_missing(target, self.view))
         return targets
 
     def _links_with_power(self) -> list[Link]:

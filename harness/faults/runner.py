@@ -24,7 +24,7 @@ from splitbrain.harness.faults.fault import (
     RestrictsTargets,
 )
 from splitbrain.harness.faults.phases import JOIN, NodePhases
-from splitbrain.harness.faults.targets import ClusterView
+from splitbrain.harness.faults.targets import ClusterView, describe_missing
 from splitbrain.history.op import Op
 from splitbrain.plan.script import BRIEF_LAG_WRITES, CATCH_UP, START
 
@@ -179,7 +179,7 @@ class FaultRunner:
         context = self.context
         targets = context.choose_nodes(view)
         if not targets:
-            raise NotNow(f"the cluster has no {context.target}")
+            raise NotNow(describe_missing(context.target, view))
         if isinstance(self.fault, RestrictsTargets):
             targets = tuple(node for node in targets if node in self.fault.eligible_nodes)
             if not targets:

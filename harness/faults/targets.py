@@ -176,6 +176,12 @@ def needs_leader(fault: PlannedFault) -> bool:
     return any(re.fullmatch(r"(old-)?leader|follower.*|voter|spared|elected", name) for name in names)
 
 
+def describe_missing(target: str, view: ClusterView) -> str:
+    """Say why a target has no node. Followers are known only while there is a leader."""
+    lacks_leader = view.leader is None and target.startswith(("follower", VOTER, SPARED))
+    return f"the cluster has no {'leader' if lacks_leader else target}"
+
+
 def validate_end(name: str, nodes: Sequence[str]) -> None:
     """Raise PlanError unless one end of a blocked link names a node, or a role that a single node holds."""
     if not _names_one_node(name, nodes):

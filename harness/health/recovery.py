@@ -483,8 +483,18 @@ def _check_end(series: Series, run: RecordedRun) -> CoverageGap | None:
             return CoverageGap(f"{detail} That lasted {length_s:.0f} s without faults.", ADVICE_LOOK)
     if is_suspected and length_s > 2 * BURST_S and not (series.key or series.node):
         caveat = "recovered only after the workload" if probes else "had not recovered when the workload ended"
+        nodes = _list_unavailable_nodes(series, outage[0].sent_s, run)
+        if nodes and any(sample.is_served for sample in outage):
+            caveat = f"at {join_words(nodes)} {caveat}"
         return CoverageGap(detail, is_tolerated=True, caveat=f"{series.access} {caveat}")
     return None
+
+
+def _list_unavailable_nodes(series: Series, start_s: float, run: RecordedRun) -> list[str]:
+    """List the nodes that got requests of this series from `start_s` on, and served none."""
+    by_node = [part for each in run.traffic for part in each.all_series if part.node and part.f == series.f]
+    samples = {part.node: outages.select(part.samples, start_s) for part in by_node}
+    return [node for node, late in samples.items() if late and not any(sample.is_served for sample in late)]
 
 
 def _has_failed_since(series: Series, start_s: float) -> bool:

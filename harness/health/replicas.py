@@ -85,7 +85,7 @@ def find_gaps(servers: Servers, faults: Sequence[FaultWindow]) -> Iterator[Cover
     if audit.state == "agreed":
         if audit.unread:
             yield CoverageGap(
-                f"The time was too short to compare {audit.unread:,} keys on all replicas.",
+                f"The time was too short to compare {format_count(audit.unread, 'key')} on all replicas.",
                 is_tolerated=True,
                 rule="unread_keys",
             )

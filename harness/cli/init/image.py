@@ -78,7 +78,8 @@ def _draft(image: str, base: str, ports: Sequence[int], starter: Starter | None)
         client = [
             'client = "http://{host}:{port}"',
             'http_write = "PUT /keys/{key} {value}"',
-            'http_read = "GET /keys/{key}"',
+            'http_read = "GET /keys/{key}"  # for a field of a JSON response, add its name: -> value',
+            '# leader_command = "wget -qO- http://{host}:{port}/leader"  # needed to confirm a failover',
         ]
         advice = (
             "change the two HTTP requests to yours. For another protocol,\n"

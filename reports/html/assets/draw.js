@@ -199,12 +199,12 @@ function drawText(ctx, text, x, y, room, colour, font = SANS) {
   ctx.fillText(text.length <= letters ? text : `${text.slice(0, letters - 1)}…`, x, y);
 }
 
-/** Draws a name into the gutter. */
+/** Draws a name into the gutter. A long one keeps its last character, which is often a number. */
 function drawName(ctx, text, y, colour) {
   ctx.font = SANS;
   ctx.textAlign = "left";
   ctx.fillStyle = colour;
-  ctx.fillText(text.length > 9 ? `${text.slice(0, 8)}…` : text, 0, y);
+  ctx.fillText(text.length > 9 ? `${text.slice(0, 7)}…${text.at(-1)}` : text, 0, y);
 }
 
 /**
@@ -347,6 +347,6 @@ function drawBands(state, ctx) {
     ctx.fillRect(left, tops.faults, right - left, state.height);
     const textLeft = Math.max(left, gutter, previousRight);
     drawText(ctx, faultText(fault), textLeft + 4, tops.faults + FAULTS / 2, right - textLeft - 6, palette["fault-ink"]);
-    previousRight = right;
+    previousRight = Math.max(previousRight, right);
   }
 }

@@ -51,7 +51,7 @@ def test_an_endpoint_of_a_partition_may_be_a_role() -> None:
 def test_a_vacant_role_is_not_a_target() -> None:
     for role, leader in (("leader", None), ("follower-1", None), ("old-leader", "n2"), ("lock-holder", "n2")):
         (start,) = run_steps(FakeMachines(), [cut_fault("partition", (role, "n1"))], "start 0", leader=leader)
-        assert (start.type, start.error) == ("fail", f"no-target: the cluster has no {role}")
+        assert (start.type, start.error) == ("fail", f"no-target: the cluster has no {role if leader else 'leader'}")
 
 
 def test_exact_partitions_of_different_types_are_active_together_on_different_links() -> None:

@@ -257,6 +257,11 @@ def test_the_restarts_after_many_crashes_do_not_add_up_to_an_outage(tmp_path):
     run_service(service, tmp_path, kills_s=range(4, 100, 5), after_s=2).assert_valid()
 
 
+def test_the_headline_names_the_nodes_that_recovered_after_the_workload(tmp_path):
+    finished = run_service(Service(failing(WRITES, ("n1", "n2"), until_s=30)), tmp_path, after_s=8)
+    assert "Writes at n1 and n2 recovered only after the workload" in finished.result.headline
+
+
 def test_a_recovery_after_the_workload_is_valid_and_in_the_headline(tmp_path):
     finished = run_service(Service(failing(WRITES, until_s=30)), tmp_path)
     finished.assert_valid()
