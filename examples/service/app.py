@@ -54,6 +54,8 @@ class Database:
                         raise
                     reason = str(error).splitlines()[0]
                     print(f"retrying {parameters} at {self.host}: {reason}", flush=True)
+                    if MISTAKE == "retry":
+                        parameters["request"] = None
                     time.sleep(0.2)
         finally:
             self.pool.put(connection)
@@ -71,7 +73,7 @@ class Handler(BaseHTTPRequestHandler):
 
     def do_POST(self):
         item = json.loads(self.rfile.read(int(self.headers["Content-Length"])))["item"]
-        request = None if MISTAKE == "retry" else self.headers["Idempotency-Key"]
+        request = self.headers["Idempotency-Key"]
         try:
             PRIMARY.execute(ADD, cart=self.path, item=json.dumps(item), request=request)
         except (psycopg.Error, queue.Empty):
