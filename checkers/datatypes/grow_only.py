@@ -40,6 +40,7 @@ from typing import Any, Final
 
 from splitbrain.base.deadline import DeadlineExceeded, check_deadline
 from splitbrain.base.memory import gc_paused
+from splitbrain.base.words import format_count
 from splitbrain.checkers.certificates.objects import verify_objects
 from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.json_values import parse_reported_change, thawed, to_token
@@ -136,9 +137,9 @@ def _summarize(answer: Answer, counts: Mapping[str, int]) -> str:
     if counts["lost"]:
         findings.append(f"{counts['lost']:,} of {acknowledged} were lost")
     if counts["stale"]:
-        findings.append(f"{counts['stale']:,} of the elements were missing from some reads")
+        findings.append(f"{format_count(counts['stale'], 'element was', 'elements were')} missing from some reads")
     if counts["duplicated"]:
-        findings.append(f"{counts['duplicated']:,} of the elements were duplicated")
+        findings.append(f"{format_count(counts['duplicated'], 'element was', 'elements were')} duplicated")
     if not findings:
         findings.append(f"{counts['anomalies']:,} inconsistencies between adds and reads")
     return choose_summary(

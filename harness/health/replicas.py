@@ -48,7 +48,7 @@ STUCK: Final = AnomalyKind(
     cause="lost write",
 )
 INFO: Final = CheckerInfo(name="replicas", guarantees=(CONVERGENCE,), kinds=(DIVERGED, STUCK))
-FAULTS_NAMED_MAX: Final = 3
+FAULTS_NAMED_MAX: Final = 8
 
 
 def check_replicas(servers: Servers, faults: Sequence[FaultWindow]) -> Verdict | None:
@@ -160,7 +160,7 @@ def _describe_faults_since(audit: Audit, servers: Servers, faults: Sequence[Faul
         return ""
     names = [f"{fault.id} on {' '.join(fault.nodes)}" if fault.nodes else fault.id for fault in between]
     if len(names) > FAULTS_NAMED_MAX:
-        names = [f"{len(names) - FAULTS_NAMED_MAX} faults", *names[-FAULTS_NAMED_MAX:]]
+        names = [format_count(len(names) - FAULTS_NAMED_MAX, "earlier fault"), *names[-FAULTS_NAMED_MAX:]]
     opening = f"They had agreed at {agreed_s:.1f} s; then" if earlier_s else "Before that"
     return f" {opening} came {join_words(names)}."
 

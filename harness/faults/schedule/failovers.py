@@ -124,9 +124,8 @@ def sample_failovers(plan: Plan, lifecycle: Lifecycle, random: Random, *, keeps_
     sampler = _Sampler(plan, lifecycle, random)
     count_min = 2 + len(plan.nemesis)  # both attempts at the first failover, and a scenario for each type
     if plan.has_fixed_leader:
-        return join_scenarios(
-            sampler.sample_for_fixed_leader(keeps_data=keeps_data), plan.time_limit_s, random, count_min=count_min
-        )
+        scenarios = sampler.sample_for_fixed_leader(keeps_data=keeps_data)
+        return join_scenarios(scenarios, plan.time_limit_s, random, count_min=count_min)
     scenarios = chain(sampler.sample_first(), sampler.sample_rest(keeps_data=keeps_data))
     faults = join_scenarios(scenarios, plan.time_limit_s, random, count_min=count_min)
     return _add_turns(faults, plan.nodes) if plan.failover_wait_s and plan.can_elect else faults
@@ -202,6 +201,12 @@ class _Sampler:
         # A kill that the user has named must reach the leader, even if that keeps no data.
         for scenario in self.sample_rest(keeps_data=keeps_data or not plan.scenarios):
             yield scenario._replace(faults=[self._remove_wait(fault) for fault in scenario.faults])
+            kind = scenario.name.removesuffix("-leader")
+            if kind in ("kill", "pause"):  # without failovers, these would never reach another node
+                yield SampledScenario(kind, [self._sample_short(kind, VOTER)])
+
+    def _sample_short(self, kind: str, target: str) -> PlannedFault:
+        return self._maker.fault(kind, target, round(self._random.uniform(*FIXED_LEADER_FAULT_S), 3))
 
     def _remove_wait(self, fault: PlannedFault) -> PlannedFault:
         if fault.until not in ("served", "elected"):
@@ -214,7 +219,7 @@ class _Sampler:
                 yield f"{self._kind}-leader", [self._maker.replace_leader(self._kind)]
         if self._plan.has_fixed_leader:  # without its leader the system may be down, so followers are isolated too
             for target in cycle((VOTER, "leader", "random")):
-                yield "partition", [replace(self._maker.replace_leader("partition"), target=target)]
+                yield "partition", [self._sample_short("partition", target)]
         rarer = self._random.sample(RARER_VARIATIONS, len(RARER_VARIATIONS))
         for rare in repeat_shuffled([*rarer, *OTHER_PARTITIONS], self._random):
             first, second = self._random.sample(VARIATIONS, 2)
