@@ -65,7 +65,7 @@ test-core: develop ## the slow and system tests without the mark extended
 	@$(MAKE) --no-print-directory --keep-going slow-beside-system test-real-time AND_MARKS="and not extended" SIMULATIONS=
 
 # make runs a target only once, so `make test test-all` repeats no test.
-test-all: test lint type slow-beside-system simulations-beside-real-time ## the fast tests, lint, types, and all slow and system tests: 40 to 55 minutes on two cores
+test-all: test lint type slow-beside-system simulations-beside-real-time ## the fast tests, lint, types, and all slow and system tests: over an hour on two cores
 
 lint: develop ## ruff: rules and layout; import-linter: who may import whom
 	$(BIN)/ruff check .
