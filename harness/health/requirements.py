@@ -594,7 +594,7 @@ def _need_several_nodes(run: RecordedRun) -> Iterator[CoverageGap]:
         return
     detail = f"Only {run.answering[0]} of the {nodes} nodes ever responded."
     if run.only_leader_answers and not run.shard_count:
-        detail = f"Clients call only the leader, and that was always {run.answering[0]}."
+        detail = f"Clients call only the leader, and only {run.answering[0]} responded."
     if not plan.nemesis:
         yield CoverageGap(detail, is_tolerated=True)
     elif run.shard_count:

@@ -34,7 +34,7 @@ from splitbrain.base.shell import CANNOT_RUN_STATUSES
 from splitbrain.base.undo_log import Change, UndoEntry, fingerprint_variables
 from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, NotNow
 from splitbrain.harness.faults.schedule.scenarios import SCENARIOS
-from splitbrain.harness.faults.targets import ClusterView, validate
+from splitbrain.harness.faults.targets import ClusterView, describe_missing, validate
 from splitbrain.harness.planning.test import Test
 from splitbrain.harness.products.custom_server import NO_LEADER, CustomServer
 from splitbrain.harness.products.fault_commands import (
@@ -183,7 +183,7 @@ class CommandFault:
         target = "one" if context.target == "random" else context.target  # the cluster may not survive more
         targets = replace(context, target=target).choose_nodes(self.view)
         if not targets:
-            raise NotNow(f"the cluster has no {target}")
+            raise NotNow(describe_missing(target, self.view))
         free = tuple(node for node in targets if node not in self.view.taken | self.view.held)
         if not free:
             raise NotNow(f"another fault holds {' '.join(targets)}")

@@ -203,15 +203,15 @@ class _Sampler:
             yield scenario._replace(faults=[self._remove_wait(fault) for fault in scenario.faults])
             kind = scenario.name.removesuffix("-leader")
             if kind in ("kill", "pause"):  # without failovers, these would never reach another node
-                yield SampledScenario(kind, [self._sample_short(kind, VOTER)])
+                yield SampledScenario(kind, [self._maker.fault(kind, VOTER, self._sample_duration_s())])
 
-    def _sample_short(self, kind: str, target: str) -> PlannedFault:
-        return self._maker.fault(kind, target, round(self._random.uniform(*FIXED_LEADER_FAULT_S), 3))
+    def _sample_duration_s(self) -> float:
+        return round(self._random.uniform(*FIXED_LEADER_FAULT_S), 3)
 
     def _remove_wait(self, fault: PlannedFault) -> PlannedFault:
         if fault.until not in ("served", "elected"):
             return fault
-        return replace(fault, until="", duration_s=round(self._random.uniform(*FIXED_LEADER_FAULT_S), 3))
+        return replace(fault, until="", duration_s=self._sample_duration_s())
 
     def _sample_variations(self) -> Iterator[tuple[str, list[PlannedFault]]]:
         if self._kind != "partition":
@@ -219,7 +219,7 @@ class _Sampler:
                 yield f"{self._kind}-leader", [self._maker.replace_leader(self._kind)]
         if self._plan.has_fixed_leader:  # without its leader the system may be down, so followers are isolated too
             for target in cycle((VOTER, "leader", "random")):
-                yield "partition", [self._sample_short("partition", target)]
+                yield "partition", [self._maker.fault("partition", target, self._sample_duration_s())]
         rarer = self._random.sample(RARER_VARIATIONS, len(RARER_VARIATIONS))
         for rare in repeat_shuffled([*rarer, *OTHER_PARTITIONS], self._random):
             first, second = self._random.sample(VARIATIONS, 2)

@@ -94,6 +94,7 @@ def test_no_fault_waits_for_the_successor_of_a_fixed_leader(keeps_data):
     plan = Plan(nemesis=("partition", "kill", "pause"), options={"elects": False}, time_limit_s=300)
     faults = sample_failovers(plan, Lifecycle(elects=False), Streams(1).stream("schedule"), keeps_data=keeps_data)
     assert not [fault for fault in faults if fault.cue == "replaced" or fault.is_first_failover]
+    assert not [fault for fault in faults if fault.until in ("served", "elected")]
     assert [fault.target for fault in faults if fault.kind == "kill"][:2] == ["leader", "voter"]
 
 
