@@ -155,9 +155,17 @@ def _build_row(name: str, verdict: Verdict, findings: Sequence[Finding], run: Re
         return build("untested", detail, _advise_on_replicas(run).rstrip())
     if name in verdict.obligations and run is not None:
         return build("valid", _describe_obligations(name, verdict, run))
-    if name == verdict.checker or name in verdict.guarantees or level_of(name):
-        return build("valid", verdict.summary)
-    return build("valid", f"Follows from {verdict.level or verdict.checker}.")
+    is_direct = name == verdict.checker or name in verdict.guarantees or level_of(name)
+    detail = verdict.summary if is_direct else f"Follows from {verdict.level or verdict.checker}."
+    if name == "durability" and run is not None and _has_spared_the_leader(run):
+        return build("valid", f"{detail} The leader was never killed or replaced.")
+    return build("valid", detail)
+
+
+def _has_spared_the_leader(run: RecordedRun) -> bool:
+    """Whether a fixed leader ran throughout, so that even writes that it keeps only in memory survived."""
+    was_restarted = bool(run.exits) or any(fault.facts.crashes for fault in run.faults)
+    return run.has_fixed_leader and run.changes_of_leader == 0 and not was_restarted
 
 
 def _describe_routing(name: str, run: RecordedRun | None) -> str:

@@ -107,6 +107,12 @@ class RecordedRun:
         return by_system or bool(self.plan.options.get("only_leader_answers"))
 
     @property
+    def has_fixed_leader(self) -> bool:
+        """Whether the system or the user declares that there is no automatic failover."""
+        by_system = self.servers is not None and not self.servers.elects
+        return by_system or self.plan.options.get("elects") is False
+
+    @property
     def may_read_replicas(self) -> bool:
         """Whether clients use several nodes, and the user has not declared that only the leader serves reads."""
         read = self.plan.options.get("read")

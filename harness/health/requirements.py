@@ -333,7 +333,7 @@ def _spares_a_majority(fault: FaultWindow, run: RecordedRun) -> bool:
 def _leave_a_majority(simultaneous: Sequence[FaultWindow], run: RecordedRun) -> bool:
     affected_nodes = {node for other in simultaneous for node in other.nodes}
     has_many_sides = any(len(other.sides) > 2 for other in simultaneous)
-    lacks_leader = run.plan.has_fixed_leader and any(LEADER in other.roles for other in simultaneous)
+    lacks_leader = run.has_fixed_leader and any(LEADER in other.roles for other in simultaneous)
     return not (leaves_no_majority(affected_nodes, run.plan) or has_many_sides or lacks_leader)
 
 
@@ -661,7 +661,7 @@ def _note_an_unchanged_leader(run: RecordedRun) -> Iterator[CoverageGap]:
         return
     if run.changes_of_leader or run.is_leaderless:
         return
-    may_elect = run.plan.can_elect and not run.plan.has_fixed_leader
+    may_elect = run.plan.can_elect and not run.has_fixed_leader
     has_time_limit = run.plan.failovers and not run.plan.failover_wait_s
     hint = " Leave out --time-limit to wait for one." if may_elect and has_time_limit else ""
     if _count_inferred_changes(run):

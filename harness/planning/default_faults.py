@@ -76,7 +76,7 @@ def with_default_faults(test: Test, available: Collection[str]) -> Plan:
         if gives_up_guarantees:
             kinds.remove("power")
 
-    scenarios = choose_scenarios(kinds, plan, keeps_data=may_kill_all(test))
+    scenarios = choose_scenarios(kinds, plan, keeps_data=may_kill_all(test), elects=test.system.lifecycle.elects)
     used_kinds = {kind for name in scenarios for kind in SCENARIOS[name].kinds}
     nemesis = tuple(kind for kind in kinds if kind in used_kinds)
     return replace(plan, scenarios=scenarios, nemesis=nemesis, combine=True)
@@ -97,9 +97,9 @@ def with_failovers(test: Test, fields: Collection[str]) -> Plan:
     lifecycle = test.system.lifecycle
     is_tuned = not {*fields, *test.system.defaults}.isdisjoint({"scenarios", *TIMING_FIELDS})
     is_wanted = not is_tuned if plan.failovers is UNSET else plan.failovers
-    if not is_wanted or not can_fail_over(plan, lifecycle):
+    if not is_wanted or not can_fail_over(plan):
         return plan
-    if "time_limit_s" in fields or "failover_wait_s" in fields or plan.has_fixed_leader:
+    if "time_limit_s" in fields or "failover_wait_s" in fields or not lifecycle.elects:
         return replace(plan, failovers=True)
     return replace(plan, failovers=True, failover_wait_s=choose_wait_s(plan, lifecycle))
 

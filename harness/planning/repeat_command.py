@@ -53,10 +53,10 @@ def repeat_command(plan: Plan) -> str:
 
     plan = plan.masked()
     needed = _list_needed_fields(plan, changed, selection.system.defaults)
-    if plan.failovers and not plan.failover_wait_s:
+    if plan.failovers and lifecycle.elects and not plan.failover_wait_s:
         needed.append("time_limit_s")  # otherwise the run might grow
     is_tuned = bool(plan.scenarios) or not {*needed, *selection.system.defaults}.isdisjoint(TIMING_FIELDS)
-    if not plan.failovers and not is_tuned and can_fail_over(plan, lifecycle):
+    if not plan.failovers and not is_tuned and can_fail_over(plan):
         needed.append("interval_s")  # otherwise it would get the failover schedule
     settings = {FLAGS[name]: getattr(plan, name) for name in needed}
     for name, (flag, _) in THRESHOLDS.items():

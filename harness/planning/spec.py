@@ -13,6 +13,7 @@ import msgspec
 
 from splitbrain.base.errors import PlanError
 from splitbrain.harness.faults.catalogue import find_fault, find_needs
+from splitbrain.harness.faults.schedule.failovers import SCENARIO_S, can_fail_over
 from splitbrain.harness.faults.schedule.scenarios import find_scenario
 from splitbrain.harness.planning.resolve import Survey, resolve
 from splitbrain.harness.planning.selection import Selection, find_environments_with, select
@@ -52,12 +53,17 @@ SAMPLED: Final = (
     Condition("a plan without `scenarios`", lambda run: not run.plan.scenarios),
     Condition("a plan without `failovers`", lambda run: not run.plan.failovers),
 )
+FAILOVERS_POSSIBLE: Final = Condition(
+    f"replicas with a leader; a partition, pause or kill; and {SCENARIO_S:g} s for each fault type",
+    lambda run: not run.plan.failovers or can_fail_over(run.plan),
+)
 TARGETED: Final = Condition("a --target other than none", lambda run: run.plan.target != "none")
 PCT: Final = Condition("--world scheduler=pct", lambda run: run.plan.world.get("scheduler") == "pct")
 GENERATED: Final = Condition("a plan without a list of `operations`", lambda run: run.plan.operations is None)
 CONDITIONS: Final[dict[str, Sequence[Condition]]] = {
     "nemesis": [UNLISTED],
     "scenarios": [UNLISTED, Condition("the fault types of each scenario in `nemesis`", _has_kinds_of_scenarios)],
+    "failovers": [UNLISTED, FAILOVERS_POSSIBLE],
     "target": [*SAMPLED, Condition("a fault without a fixed target", _has_targeted_faults)],
     "partition": [*SAMPLED, TARGETED, Condition("a partition in --nemesis", _has_partitions)],
     "interval_s": [*SAMPLED, TARGETED],

@@ -198,6 +198,7 @@ class ServerWatch:
             are_nodes_assumed=self._test.clients.are_nodes_assumed(),
             leaders=tuple(self._leaders),
             only_leader_answers=self._system.only_leader_answers or self._test.clients.only_leader_answers,
+            elects=self._system.lifecycle.elects,
             events=len(recorder.events) + 1 if self._is_complete else None,
         )
         recorder.record(to_event(end))

@@ -184,7 +184,7 @@ class SetUp:
         lifecycle = self.test.system.lifecycle
         if self.is_driven:
             faults: Sequence[PlannedFault] = ()
-        elif plan.failovers and can_fail_over(plan, lifecycle):
+        elif plan.failovers and can_fail_over(plan):
             faults = sample_failovers(plan, lifecycle, streams.stream("schedule"), keeps_data=may_kill_all(self.test))
         else:
             faults = sample_faults(plan, streams, is_real=is_real)

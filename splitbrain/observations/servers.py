@@ -190,6 +190,7 @@ class Servers(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
             requested one.
         leaders: The observed leaders, in order. The harness queries them at each fault and at the end.
         only_leader_answers: As in `System`.
+        elects: As in `Lifecycle`.
         audits: The comparisons of the replicas, in order.
         events: The length of the history; None if the run did not complete its phases.
     """
@@ -202,6 +203,7 @@ class Servers(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     are_nodes_assumed: bool = False
     leaders: tuple[str, ...] = ()
     only_leader_answers: bool = False
+    elects: bool = True
     audits: tuple[Audit, ...] = ()
     events: int | None
 

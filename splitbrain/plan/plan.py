@@ -188,8 +188,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
         scenarios: The fault scenarios to sample from (`faults/schedule/scenarios.py`), if `nemesis` has their fault
             types. They replace the five fields above. A plan that specifies no faults gets the default scenarios.
         failovers: Whether the faults follow the failover schedule (`faults/schedule/failovers.py`). `resolve` sets it
-            for a system that elects, or with `elects = false`, unless the user sets one of the six fields above.
-            It has no effect unless `can_fail_over` holds.
+            if `can_fail_over` holds, unless the user sets one of the six fields above.
         failover_wait_s: How long each attempt at the first failover may take, even beyond the time limit.
             `resolve` sets it with `failovers`, unless the user sets the time limit.
         quiet_s: The pause between the final heal and the final reads. `runs/probes.py` adapts it to the cluster.
@@ -353,11 +352,6 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
     def can_elect(self) -> bool:
         """Whether a quorum remains without the leader: of the replicas, or of their coordinators."""
         return self.nodes >= (2 if self.has_role(COORDINATOR) else 3)
-
-    @property
-    def has_fixed_leader(self) -> bool:
-        """Whether the plan sets `elects = false`: an isolated leader gets no successor."""
-        return self.options.get("elects") is False
 
     def client_facing_nodes(self) -> tuple[str, ...]:
         """Return the nodes to which clients send operations."""

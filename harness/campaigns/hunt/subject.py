@@ -259,7 +259,7 @@ class Subject:
 
 def _list_scenarios(test: Test) -> Sequence[str]:
     plan = test.plan
-    feasible = list_feasible(plan.nemesis, plan, keeps_data=keeps_data(test))
+    feasible = list_feasible(plan.nemesis, plan, keeps_data=keeps_data(test), elects=test.system.lifecycle.elects)
     return plan.scenarios or [name for name in feasible if name not in SCENARIOS or SCENARIOS[name].weight]
 
 

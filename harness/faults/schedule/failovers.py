@@ -1,10 +1,10 @@
-"""The failover schedule: the faults of a system that elects its leader, unless the plan sets targets or times.
+"""The failover schedule: the faults of a system with a leader, unless the plan sets targets or times.
 
     isolate the leader ── (again, if no successor came) ── variation ── variation ── other scenario ── variation ── …
 
 Most replication bugs need a failover under particular circumstances. So a run has as many variations of a failover as
 the system's speed allows, and most of them overlap with clock skew. Fault types other than partitions and clock skew
-come in the scenarios of `scenarios.py`. With `elects = false`, nothing waits for a successor.
+come in the scenarios of `scenarios.py`. Without `Lifecycle.elects`, nothing waits for a successor.
 
 >>> from splitbrain.randomness.streams import Streams
 >>> plan = Plan(nemesis=("partition", "clock-skew"))
@@ -101,9 +101,9 @@ GROUP_SKEWS: Final = {
 }
 
 
-def can_fail_over(plan: Plan, lifecycle: Lifecycle) -> bool:
+def can_fail_over(plan: Plan) -> bool:
     """Whether the schedule suits a plan: replicas with a leader, a fault that can remove it, and enough time."""
-    has_leader = (lifecycle.elects or plan.has_fixed_leader) and plan.options.get("leader_command") != "none"
+    has_leader = plan.options.get("leader_command") != "none"
     has_replicas = plan.nodes > 1 and not plan.is_application
     has_time = bool(plan.scenarios) or plan.time_limit_s >= SCENARIO_S * len(plan.nemesis)
     return has_leader and has_replicas and has_time and any(kind in plan.nemesis for kind in FAILOVER_KINDS)
@@ -123,7 +123,7 @@ def sample_failovers(plan: Plan, lifecycle: Lifecycle, random: Random, *, keeps_
     """
     sampler = _Sampler(plan, lifecycle, random)
     count_min = 2 + len(plan.nemesis)  # both attempts at the first failover, and a scenario for each type
-    if plan.has_fixed_leader:
+    if not lifecycle.elects:
         scenarios = sampler.sample_for_fixed_leader(keeps_data=keeps_data)
         return join_scenarios(scenarios, plan.time_limit_s, random, count_min=count_min)
     scenarios = chain(sampler.sample_first(), sampler.sample_rest(keeps_data=keeps_data))
@@ -217,8 +217,9 @@ class _Sampler:
         if self._kind != "partition":
             while True:
                 yield f"{self._kind}-leader", [self._maker.replace_leader(self._kind)]
-        if self._plan.has_fixed_leader:  # without its leader the system may be down, so followers are isolated too
-            for target in cycle((VOTER, "leader", "random")):
+        if not self._lifecycle.elects:  # without its leader the system may be down, so followers are isolated too
+            targets = (VOTER, "leader", "random") if self._lifecycle.may_lose_majority else (VOTER, "leader")
+            for target in cycle(targets):
                 yield "partition", [self._maker.fault("partition", target, self._sample_duration_s())]
         rarer = self._random.sample(RARER_VARIATIONS, len(RARER_VARIATIONS))
         for rare in repeat_shuffled([*rarer, *OTHER_PARTITIONS], self._random):
@@ -229,12 +230,13 @@ class _Sampler:
     def _is_survivable(self, name: str) -> bool:
         if not self._lifecycle.may_lose_majority:
             return name in SPARING_MAJORITY
-        return find_scenario(name).fits(self._plan)
+        return find_scenario(name).fits(self._plan, elects=self._lifecycle.elects)
 
     def _list_others(self, *, keeps_data: bool) -> list[str]:
         """List the scenarios for the other fault types. A type that has none is its own scenario."""
         plan = self._plan
-        names = plan.scenarios or choose_scenarios(plan.nemesis, plan, keeps_data=keeps_data)
+        elects = self._lifecycle.elects
+        names = plan.scenarios or choose_scenarios(plan.nemesis, plan, keeps_data=keeps_data, elects=elects)
         wanted = [kind for kind in plan.nemesis if kind not in ("partition", CLOCK_SKEW)]
         others = [name for name in names if self._is_survivable(name) and SCENARIOS[name].kinds.intersection(wanted)]
         # A type that the user has named must also hit the replicas, and not only a group.

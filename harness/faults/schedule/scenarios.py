@@ -167,9 +167,9 @@ class Scenario:
     suits: Suits = "both"
     role: str = ""
 
-    def fits(self, plan: Plan) -> bool:
-        """Whether a plan has the nodes and the failover that it needs."""
-        if self.needs_successor and plan.has_fixed_leader:
+    def fits(self, plan: Plan, *, elects: bool) -> bool:
+        """Whether the plan has the nodes that the scenario needs, and the system has the automatic failover."""
+        if self.needs_successor and not elects:
             return False
         return plan.nodes >= self.nodes_min and (not self.role or plan.has_role(self.role))
 
@@ -618,27 +618,28 @@ def find_scenario(name: str) -> Scenario:
     )
 
 
-def list_feasible(kinds: Collection[str], plan: Plan, *, keeps_data: bool) -> list[str]:
+def list_feasible(kinds: Collection[str], plan: Plan, *, keeps_data: bool, elects: bool = True) -> list[str]:
     """List the scenarios that a correct system survives, and that need only these fault types.
 
     Args:
         kinds: The fault types that may happen.
         plan: Gives the size of the cluster, and the roles of its nodes.
         keeps_data: Whether a node is meant to have its data after a restart.
+        elects: As in `Lifecycle`.
     """
     names = []
     for name in (*SCENARIOS, *sorted(kinds)):
         scenario = find_scenario(name)
-        is_survivable = scenario.fits(plan) and (keeps_data or not scenario.needs_disk)
+        is_survivable = scenario.fits(plan, elects=elects) and (keeps_data or not scenario.needs_disk)
         is_suitable = scenario.suits in ("both", "services" if plan.is_application else "replicas")
         if is_survivable and is_suitable and scenario.kinds.issubset(kinds):
             names.append(name)
     return names
 
 
-def choose_scenarios(kinds: Collection[str], plan: Plan, *, keeps_data: bool) -> tuple[str, ...]:
+def choose_scenarios(kinds: Collection[str], plan: Plan, *, keeps_data: bool, elects: bool) -> tuple[str, ...]:
     """Return the scenarios of the table that the system should survive, the most useful ones first."""
-    feasible = list_feasible(kinds, plan, keeps_data=keeps_data)
+    feasible = list_feasible(kinds, plan, keeps_data=keeps_data, elects=elects)
     feasible = [name for name in feasible if name in SCENARIOS]
     preferred = list(FIRST_SCENARIOS)
     if not keeps_data:

@@ -23,7 +23,7 @@ ADVICE_ELECTS: Final = "If the system has no automatic failover, set elects = fa
 
 def _need_a_failover(run: RecordedRun) -> Iterator[CoverageGap]:
     """Report an isolated leader that got no successor. Shards are skipped, since they may be too small to elect."""
-    if run.changes_of_leader != 0 or run.shard_count or run.plan.has_fixed_leader:
+    if run.changes_of_leader != 0 or run.shard_count or run.has_fixed_leader:
         return
     heals = [op for op in run.history.fault_events if op.stops and isinstance(op.value, dict)]
     timed_out = {op.index for op in heals if op.value.get(NO_SUCCESSOR)}

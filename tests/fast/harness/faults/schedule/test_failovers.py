@@ -7,6 +7,7 @@ from splitbrain.base.errors import PlanError
 from splitbrain.harness.faults.schedule.failovers import sample_failovers
 from splitbrain.harness.faults.schedule.validation import check_lists
 from splitbrain.harness.planning.repeat_command import repeat_command
+from splitbrain.harness.planning.spec import Spec, reject_unused
 from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.interfaces.lifecycle import Lifecycle
@@ -34,6 +35,7 @@ def sample(plan, **lifecycle):
         (JOB | {"target": "leader"}, False, False),
         (JOB | {"interval_s": 3}, False, False),
         (JOB | {"options": {"elects": False}}, True, False),
+        (JOB | {"system": "postgres"}, True, False),
         ({"nemesis": ["clock-skew"]}, False, False),
     ],
 )
@@ -72,15 +74,32 @@ def test_clocks_are_skewed_in_both_directions_on_both_sides():
     assert len(skews) == 4
 
 
-def test_a_system_that_needs_its_majority_loses_one_node_at_a_time():
-    faults = sample(Plan(nemesis=("partition", "kill", "pause", "power")), may_lose_majority=False)
-    assert {fault.target for fault in faults} <= {"leader", "one"}
+@pytest.mark.parametrize("misfit", [{"nodes": 1}, {"nemesis": ["clock-skew"]}, {"time_limit_s": 2}])
+def test_a_plan_that_the_schedule_does_not_suit_cannot_ask_for_it(misfit):
+    fields = {"nemesis": ["kill"], "failovers": True}
+    assert reject_unused([(Spec(fields), prepare_test(fields))]) == []
+    with pytest.raises(PlanError, match="`failovers` does not apply"):
+        reject_unused([(Spec(fields | misfit), prepare_test(fields | misfit))])
+
+
+@pytest.mark.parametrize("elects", [True, False])
+def test_a_system_that_needs_its_majority_loses_one_node_at_a_time(elects):
+    plan = Plan(nemesis=("partition", "kill", "pause", "power"), time_limit_s=300)
+    faults = sample(plan, may_lose_majority=False, elects=elects)
+    assert {fault.target for fault in faults} <= {"leader", "one", "voter"}
     assert len({fault.scenario for fault in faults}) == len(faults)
+
+
+@pytest.mark.parametrize(("kind", "is_qualified"), [("partition", True), ("kill", False)])
+def test_the_durability_row_says_if_a_fixed_leader_was_never_killed(kind, is_qualified, tmp_path):
+    result = execute(prepare_test(SHORT | {"nemesis": [kind], "options": {"election": "none"}}), tmp_path).result
+    [row] = [row for row in result.guarantees if row.guarantee == "durability"]
+    assert ("never killed" in row.detail) == is_qualified
 
 
 @pytest.mark.parametrize("nodes", [2, 3])
 def test_a_fixed_leader_gets_a_long_isolation_and_each_named_fault(nodes, tmp_path):
-    fields = {"nemesis": ["partition", "clock-skew", "kill"], "options": {"election": "none", "elects": False}}
+    fields = {"nemesis": ["partition", "clock-skew", "kill"], "options": {"election": "none"}}
     result = execute(prepare_test(SHORT | fields | {"nodes": nodes, "time_limit_s": 30}), tmp_path).result
     assert result.outcome == "valid"
     assert [(fault.kind, fault.roles) for fault in result.faults[:3]] == [
@@ -91,7 +110,7 @@ def test_a_fixed_leader_gets_a_long_isolation_and_each_named_fault(nodes, tmp_pa
 
 @pytest.mark.parametrize("keeps_data", [False, True])
 def test_no_fault_waits_for_the_successor_of_a_fixed_leader(keeps_data):
-    plan = Plan(nemesis=("partition", "kill", "pause"), options={"elects": False}, time_limit_s=300)
+    plan = Plan(nemesis=("partition", "kill", "pause"), time_limit_s=300)
     faults = sample_failovers(plan, Lifecycle(elects=False), Streams(1).stream("schedule"), keeps_data=keeps_data)
     assert not [fault for fault in faults if fault.cue == "replaced" or fault.is_first_failover]
     assert not [fault for fault in faults if fault.until in ("served", "elected")]
