@@ -17,6 +17,7 @@ from splitbrain.checkers.sessions.definition import GUARANTEES, Rules
 from splitbrain.checkers.sessions.exact import Findings
 from splitbrain.checkers.sessions.paths import RETURNED, Hop, find_earlier_read, find_path
 from splitbrain.checkers.sessions.trace import INITIAL, NOTHING, ImpossibleRead, ReadTrace
+from splitbrain.history import Operations
 from splitbrain.history.op import process_name
 from splitbrain.verdicts.verdict import Anomaly
 
@@ -349,13 +350,19 @@ class SessionExplainer:
         return text
 
     def _client(self, number: int) -> str:
-        """For example: p3, or "session a" if the session has a name."""
-        operations = self.trace.history.operations
-        row = self.trace.row[number]
-        name = operations.names[operations.session[row]]
-        if operations.session[row] == operations.process[row]:
-            return process_name(name)
-        return f"session {name}"
+        return format_session(self.trace.history.operations, int(self.trace.row[number]))
+
+
+def format_session(operations: Operations, row: int) -> str:
+    """Name the session of an operation: "p3", "p20's session", or "p20's session alice".
+
+    It begins with the process, because the steps of a counterexample show only that.
+    """
+    process = process_name(operations.names[operations.process[row]])
+    if operations.session[row] == operations.process[row]:
+        return process
+    name = operations.names[operations.session[row]]
+    return f"{process}'s session {name}" if isinstance(name, str) else f"{process}'s session"
 
 
 def _format_end(elements: list[Any]) -> str:

@@ -36,6 +36,7 @@ from splitbrain.checkers.core.json_values import Token
 from splitbrain.checkers.core.protocol import REGISTER_MODELS, Budget, CheckerInfo
 from splitbrain.checkers.core.wording import format_key, format_plain
 from splitbrain.checkers.sessions.accesses import NOTHING, RegisterAccesses
+from splitbrain.checkers.sessions.explain import format_session
 from splitbrain.checkers.sessions.guesses import guess_by_known_edges, guess_order
 from splitbrain.checkers.sessions.kinds import KINDS
 from splitbrain.checkers.sessions.obligations import count_obligations
@@ -259,7 +260,7 @@ def _find_unwritten_value(accesses: RegisterAccesses) -> Anomaly | None:
         )
         if not explained and not optional:
             what = f"{_format_value_read(accesses, access.row)}{_format_location(accesses, access.key)}"
-            text = f"{_format_client(accesses, access.row)} found {what}, which was never written."
+            text = f"{format_session(accesses.history.operations, access.row)} found {what}, which was never written."
             text = text[0].upper() + text[1:]
             certificate = {"ops": [access.invoke]}
             return _anomaly(accesses, text, [access.invoke], "unwritten-value", certificate, access.key)
@@ -329,10 +330,10 @@ def _certify(accesses: RegisterAccesses, edge: PrecedenceEdge) -> dict[str, Any]
 def _describe_edge(accesses: RegisterAccesses, edge: PrecedenceEdge) -> str:
     before = _describe_access(accesses, edge.before)
     after = _describe_access(accesses, edge.after)
-    who = _format_client(accesses, accesses.ops[edge.before].row)
+    who = format_session(accesses.history.operations, accesses.ops[edge.before].row)
     if edge.rule == "session":
         return f"{who} {before} before it {after}"
-    other = _format_client(accesses, accesses.ops[edge.after].row)
+    other = format_session(accesses.history.operations, accesses.ops[edge.after].row)
     reason = {
         "read-from": "whose value it found",
         "initial": "and found the initial value",
@@ -368,11 +369,3 @@ def _format_value_read(accesses: RegisterAccesses, row: int) -> str:
 def _format_location(accesses: RegisterAccesses, key: int) -> str:
     several = len({access.key for access in accesses.ops}) > 1
     return f" at {format_key(accesses.history.operations.keys[key])}" if several else ""
-
-
-def _format_client(accesses: RegisterAccesses, row: int) -> str:
-    operations = accesses.history.operations
-    name = operations.names[operations.session[row]]
-    if operations.session[row] == operations.process[row]:
-        return f"process {name}"
-    return f"session {name}"

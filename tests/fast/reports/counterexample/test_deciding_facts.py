@@ -148,3 +148,10 @@ def test_a_run_says_whether_its_anomaly_needs_no_fault(name, is_early, tmp_path)
 def test_the_order_of_writes_is_left_to_the_details(report):
     assert "definition" not in report(stale_read("x"), "--check read-your-writes")
     assert "respects real time" in report(stale_read("x"), "--check read-your-writes --format details")
+
+
+def test_a_session_is_named_after_the_process_in_the_steps(report):
+    events = call(4, "write", 1) + call(20, "write", 2) + call(20, "read", 1)
+    text = report([{**event, "session": event["process"] % 10} for event in events], "--check read-your-writes")
+    assert "p20 writes 2" in text
+    assert "p20's session" in text
