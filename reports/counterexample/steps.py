@@ -216,13 +216,19 @@ class StepBuilder:
         )
 
     def _place_operation_ns(self, call: ClientCall) -> int | None:
-        """Return when an operation was sent or, if it waited for its node to resume or to lead, when it completed."""
+        """Return when an operation was sent, or when it completed if an event in between may explain its result.
+
+        Its node may have resumed or become the leader. For the decisive read, a fault may also have begun.
+        """
         if call.start_ns is None or call.stop_ns is None or call.status != "ok":
             return call.start_ns
         awaited_ns = []
         for fault in self._faults.values():
-            if fault.facts.interrupts and call.node in fault.nodes and fault.stop_ns is not None:
-                awaited_ns.append(fault.stop_ns)
+            if fault.facts.interrupts and call.node in fault.nodes:
+                if fault.stop_ns is not None:
+                    awaited_ns.append(fault.stop_ns)
+            elif call is self.example.decisive and call.is_read:
+                awaited_ns.append(self._place_fault_ns(fault))
         awaited_ns += [election.time_ns for election in self._elections if election.node == call.node]
         has_waited = any(call.start_ns < time_ns < call.stop_ns for time_ns in awaited_ns)
         return call.stop_ns if has_waited else call.start_ns

@@ -322,6 +322,14 @@ def test_a_read_that_waited_for_its_node_comes_after_the_restart() -> None:
     ]
 
 
+@pytest.mark.parametrize(
+    ("victim", "steps"), [("n1", [WRITE, "n1 is killed.", READ]), ("n2", [WRITE, READ, "n2 is killed."])]
+)
+def test_a_slow_read_comes_after_a_fault_unless_that_stops_its_node(victim: str, steps: list[str]) -> None:
+    slow = [MISSED[0], Succeeded(400, 910, "read", node="n2")]
+    assert counterexample_steps(record(slow), [kill(victim, 500, 2000)], [FIRST_ELECTION]) == steps
+
+
 def test_a_fault_whose_end_does_not_fit_says_how_long_it_lasts() -> None:
     kills = [kill("n2", start_ms, start_ms + 50) for start_ms in (200, 400, 600)]
     shown = counterexample_steps(record(MISSED), kills, [FIRST_ELECTION])
