@@ -68,6 +68,7 @@ class ClientCall(msgspec.Struct, frozen=True):
         start_ns, stop_ns: None if the history has no times. An indeterminate operation has no `stop_ns`.
         version: The (generation, log index) that the system reported, if any.
         error: The error of an operation that failed; else "".
+        duplicate: The element that it read too often, if that is the anomaly.
     """
 
     row: int
@@ -85,6 +86,7 @@ class ClientCall(msgspec.Struct, frozen=True):
     stop_ns: int | None
     version: Version | None
     error: str
+    duplicate: Any = None
 
     @property
     def client(self) -> str:
@@ -166,11 +168,14 @@ def _none_if_negative(number: int) -> int | None:
     return None if number < 0 else number
 
 
-def format_call_value(value: Any) -> str:
-    """Format a value for a sentence. A long list is shortened to its last elements."""
+def format_call_value(value: Any, duplicate: Any = None) -> str:
+    """Format a value for a sentence. A long list is shortened to its last elements, or to copies of `duplicate`."""
     if value is None:
         return "nothing"
     if isinstance(value, list | tuple) and len(format_json(value)) > VALUE_MAX:
+        if duplicate is not None and value.count(duplicate) > 1:
+            copy = format_value(duplicate, 12)
+            return f"[… {copy} … {copy} …]"
         last_elements = ", ".join(format_value(element, 12) for element in value[-3:])
         return f"[… {last_elements}]"
     return format_value(value, VALUE_MAX)
@@ -189,7 +194,7 @@ def label_call(call: ClientCall, missing: str = "") -> str:
     if action := describe_operation(call.f, call.argument, call.result):
         return call.f if len(action) > LABEL_MAX else action
     if call.f in ("read", "get"):
-        return f"read: {format_call_value(call.result)}" if call.status == "ok" else "read"
+        return f"read: {format_call_value(call.result, call.duplicate)}" if call.status == "ok" else "read"
     if call.f == "cas" and _has_length(call.argument, 2):
         return f"CAS {'→'.join(map(format_call_value, call.argument))}"
     if call.f == "write" and call.argument is None and call.key is not None:
@@ -272,7 +277,7 @@ def _describe_read(call: ClientCall, key: str) -> _Predicate:
         return _Predicate(action, _describe_outcome(call))
     if call.result is None:
         return _Predicate(action, ": not found.")
-    return _Predicate(action, f": {format_call_value(call.result)}.")
+    return _Predicate(action, f": {format_call_value(call.result, call.duplicate)}.")
 
 
 def _describe_cas(call: ClientCall, key: str) -> _Predicate:
@@ -368,7 +373,7 @@ def _describe_micro_ops(call: ClientCall, keys: Collection[Any]) -> str:
     phrases = []
     for f, key, value in shown:
         is_unknown = f in KEY_READS and value is None and not has_results
-        phrases.append(f"reads {format_key(key)}" if is_unknown else describe_micro_op([f, key, value]))
+        phrases.append(f"reads {format_key(key)}" if is_unknown else describe_micro_op([f, key, value], call.duplicate))
     if len(shown) < len(relevant or micro_ops):
         return f"{' and '.join(phrases)}, and {len(raw_micro_ops) - len(shown)} more"
     return join_words(phrases) if phrases else ""
@@ -408,7 +413,7 @@ def normalize_micro_ops(micro_ops: Any) -> list[list[Any]]:
     return normalized
 
 
-def describe_micro_op(micro_op: list[Any]) -> str:
+def describe_micro_op(micro_op: list[Any], duplicate: Any = None) -> str:
     """Describe one micro-operation of a transaction: "appends 1 to k43"."""
     f, key, value = micro_op
     if f == "rr" and isinstance(key, list) and len(key) == 2:  # a range read
@@ -422,6 +427,6 @@ def describe_micro_op(micro_op: list[Any]) -> str:
             return f"finds no key with a value {condition}"
         return f"reads all keys with a value {condition}: {format_call_value(value)}"
     if f in KEY_READS:
-        return f"reads {format_key(key)}: {format_call_value(value)}"
+        return f"reads {format_key(key)}: {format_call_value(value, duplicate)}"
     verb = "appends" if f == "append" else "writes"
     return f"{verb} {format_call_value(value)} to {format_key(key)}"

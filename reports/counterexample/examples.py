@@ -18,6 +18,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
+import msgspec
 import numpy as np
 
 from splitbrain.base.deadline import check_deadline
@@ -249,6 +250,9 @@ def example_from_anomaly(operations: Operations, anomaly: Anomaly, kind: Anomaly
     decisive_row = decisive_rows[0] if decisive_rows else rows[-1]
     decisive = read_call(operations, decisive_row)
     others = [read_call(operations, row) for row in rows if row != decisive_row]
+    if anomaly.name in ("duplicate-element", "duplicate-elements"):
+        appended = others[0].argument if others else None
+        decisive = msgspec.structs.replace(decisive, duplicate=anomaly.certificate.get("element", appended))
 
     if len(others) == 1:  # a change and the read that missed it get our own, shorter words
         is_own_write = anomaly.guarantee == "read-your-writes" and others[0].f in ("write", "put", "cas")

@@ -155,3 +155,16 @@ def test_a_session_is_named_after_the_process_in_the_steps(report):
     text = report([{**event, "session": event["process"] % 10} for event in events], "--check read-your-writes")
     assert "p20 writes 2" in text
     assert "p20's session" in text
+
+
+@pytest.mark.parametrize("check", ["linearizability", "read-your-writes", "serializable"])
+def test_an_abridged_list_shows_its_duplicate(check, report):
+    elements = range(100, 120)
+    operations = [*(("append", element) for element in elements), ("read", [100, *elements])]
+    events = []
+    for f, value in operations:
+        if check == "serializable":
+            events += call(0, "txn", [["r" if f == "read" else f, "x", value]])
+        else:
+            events += call(0, f, value, "x")
+    assert "reads x: [… 100 … 100 …]" in report(events, f"--check {check}")
