@@ -22,6 +22,7 @@ from splitbrain.harness.analysis.findings import EARLY
 from splitbrain.history import History
 from splitbrain.history.op import FINAL_READS, Op
 from splitbrain.observations.failovers import Failover, list_failovers
+from splitbrain.observations.servers import ONE_LEADER
 from splitbrain.verdicts.result import Finding, Title
 from splitbrain.verdicts.verdict import AnomalyKind, Symptom, SymptomCase, flatten_verdicts
 from splitbrain.workloads.read_back import is_write_once_key
@@ -85,16 +86,17 @@ class _Registers:
 
 
 def find_titles(run: CheckedRun, findings: Sequence[Finding]) -> tuple[list[Title], list[str]]:
-    """Return the titles of a run's violation, split brain first, and the notes on a loss that has no title."""
+    """Return the titles of a run's violation, split brain first, and notes on what the titles leave out."""
     history = run.history
     if not run.faults or run.plan.nodes == 1 or history.header.model not in REGISTER_MODELS:
         return [], []
     registers = _Registers(history)
     titles = []
-    notes = []
+    notes: list[str] = []
     split_brain, split_keys = _find_split_brain(history, registers)
     if title := _make_title(run, findings, split_brain, split_keys):
         titles.append(title)
+        notes += _describe_lasting_claims(run)
     if all(verdict.checker != Durability.info.name for verdict in run.verdicts):  # else it reports the loss itself
         loss = _find_loss(history, registers)
         if title := _make_title(run, findings, loss, {case.key for case in loss.cases}):
@@ -103,6 +105,14 @@ def find_titles(run: CheckedRun, findings: Sequence[Finding]) -> tuple[list[Titl
             count = LOST_WRITES.describe_count(len(loss.cases), loss.out_of)
             notes.append(f"At least {count}. To make that a violation, add durability to --check.")
     return titles, notes
+
+
+def _describe_lasting_claims(run: CheckedRun) -> Iterator[str]:
+    """Yield a note if several nodes still claimed to be the leader when the recovery time was over."""
+    probes = () if run.servers is None else run.servers.probes
+    for result in probes:
+        if result.probe == ONE_LEADER and result.ending == "timed out":
+            yield f"The split brain had not ended {result.waited_s:.0f} s after the last fault: {result.problem}."
 
 
 def _find_loss(history: History, registers: _Registers) -> Symptom:

@@ -16,6 +16,7 @@ from splitbrain.harness.runs.controls import Controls
 from splitbrain.harness.runs.monitors.monitor import Monitor
 from splitbrain.harness.runs.probe_loop import InconclusiveProbeError, Probe
 from splitbrain.observations.faults import fault_windows
+from splitbrain.observations.servers import ONE_LEADER
 from splitbrain.plan import Plan
 from splitbrain.verdicts.result import CoverageGap
 
@@ -23,7 +24,7 @@ from splitbrain.verdicts.result import CoverageGap
 class OneLeader(Probe):
     """No replaced leader still claims to be the leader."""
 
-    name = "one leader"
+    name = ONE_LEADER
     phase = "quiet"
 
     async def check(self, node: str) -> str:

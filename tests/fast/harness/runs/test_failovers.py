@@ -67,6 +67,14 @@ def test_two_primaries_that_acknowledge_writes_are_a_split_brain(tmp_path):
     report = explain(run)
     assert (run.result.outcome, run.result.failovers, report.headline) == ("violation", 1, "Split brain")
     assert [role.state for role in report.nodes[2].roles] == ["leader", "replaced", "follower"]
+    assert not any("split brain" in note for note in run.result.notes)
+
+
+def test_a_split_brain_that_outlasts_the_run_gets_a_note(tmp_path):
+    servers = Servers(serves_alone_s=math.inf, steps_down=False)
+    note = run_servers(servers, tmp_path, rate=200, time_limit_s=4).result.notes[0]
+    assert note.startswith("The split brain had not ended")
+    assert note.endswith("n2 and n3 each claim to be the leader.")
 
 
 @pytest.mark.parametrize("check", ["linearizability", "read-your-writes", "monotonic-reads"])
