@@ -95,7 +95,7 @@ def build_timeline_data(
     lines_by_fault = _list_fault_events(history, faults, services) if has_times(history.operations) else {}
     fault_lines = [line for lines in lines_by_fault.values() for line in lines]
     timed_lines = [line for line in logs if line.kind != UNTIMED]
-    _pack_logs(blobs, sorted([*timed_lines, *fault_lines], key=lambda line: line.time_ns))
+    _pack_logs(blobs, sorted([*timed_lines, *fault_lines], key=lambda line: line.time_ns), services)
     pack_messages(blobs, messages)
 
     facts["columns"] = blobs.layout
@@ -196,7 +196,7 @@ def _make_log_line(op: Op, services: Mapping[str, str]) -> TimedLogLine:
     return TimedLogLine(time_ns=op.time or 0, log=log, kind="fault")
 
 
-def _pack_logs(blobs: Blobs, logs: Sequence[TimedLogLine]) -> None:
+def _pack_logs(blobs: Blobs, logs: Sequence[TimedLogLine], services: Mapping[str, str]) -> None:
     files = list(dict.fromkeys((line.log.node, line.log.file) for line in logs))
     codes = {file: code for code, file in enumerate(files)}
     blobs.add("log.time", [line.time_ns // 1000 for line in logs], by_difference=True)
@@ -204,4 +204,4 @@ def _pack_logs(blobs: Blobs, logs: Sequence[TimedLogLine]) -> None:
     blobs.add("log.line", [line.log.line for line in logs], by_difference=True)
     blobs.add("log.kind", [_LOG_KINDS.index(line.kind) for line in logs])
     blobs.add_texts("log.texts", [line.log.marked_text for line in logs])
-    blobs.add_texts("log.nodes", [sanitize(node, NAME_LIMIT) for node, _ in files])
+    blobs.add_texts("log.nodes", [sanitize(name_services(node, services), NAME_LIMIT) for node, _ in files])

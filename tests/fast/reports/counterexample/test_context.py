@@ -21,7 +21,14 @@ from splitbrain.reports.counterexample import Counterexample, CounterexampleSour
 from splitbrain.reports.counterexample.calls import read_call
 from splitbrain.reports.counterexample.context import find_context_without_operations
 from splitbrain.reports.counterexample.groups import with_counterexample
-from splitbrain.reports.counterexample.logs import COMMON_EVENTS, Origin, find_seen_leaders, index_logs, read_events
+from splitbrain.reports.counterexample.logs import (
+    COMMON_EVENTS,
+    Origin,
+    TimedLogLine,
+    find_seen_leaders,
+    index_logs,
+    read_events,
+)
 from splitbrain.reports.counterexample.nodes import build_node_rows
 from splitbrain.reports.counterexample.picture import draw_counterexample
 from splitbrain.reports.counterexample.sources import LogEvent
@@ -535,17 +542,19 @@ def test_the_timeline_continues_after_the_last_operation() -> None:
     assert timeline_data.build_timeline_data(result, build(history), history, (), (), None).facts["last"] == 5_000_000
 
 
-def test_the_faults_of_the_html_report_name_services(monkeypatch: pytest.MonkeyPatch) -> None:
-    logs = []
-    monkeypatch.setattr(timeline_data, "_pack_logs", lambda _blobs, lines: logs.extend(lines))
+def test_the_faults_and_logs_of_the_html_report_name_services(monkeypatch: pytest.MonkeyPatch) -> None:
+    texts = {}
+    monkeypatch.setattr(timeline_data.Blobs, "add_texts", lambda _blobs, name, values: texts.update({name: values}))
     value = {"fault": "kill-1", "kind": "kill", "nodes": ["n4"], "proven": True}
     start = Op(index=4, time=SECOND, process=NEMESIS, f="start-kill", value=value)
     events = [*record(MISSED).events, start, msgspec.structs.replace(start, index=5, type="ok")]
     history = History(Header(model="register"), events)
     result = analyze(history, suite_of(history.header), Budget(30.0))
     counterexample = msgspec.structs.replace(build(history), nodes=(NodeRow(node="n4", service="etcd"),))
-    assert "kill etcd" in render_html(Content(result, counterexample, history))
-    assert [line.log.text for line in logs] == ["start-kill: etcd"]
+    line = TimedLogLine(time_ns=0, log=LogLine(node="n4", file="server.log", line=1, text="ready"), kind="event")
+    assert "kill etcd" in render_html(Content(result, counterexample, history, logs=[line]))
+    assert texts["log.texts"] == ["ready", "start-kill: etcd"]
+    assert texts["log.nodes"] == ["etcd", "fault"]
 
 
 @pytest.mark.parametrize(("healed_ms", "is_shown"), [(95, False), (105, True)])
