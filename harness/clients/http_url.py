@@ -14,6 +14,7 @@ import msgspec
 
 from splitbrain.base import redaction, registry
 from splitbrain.base.errors import PlanError
+from splitbrain.base.words import join_words
 from splitbrain.harness.clients.fresh_keys import record_key_prefix
 from splitbrain.harness.clients.http_client import HttpClient
 from splitbrain.harness.clients.http_conditions import format_condition
@@ -112,8 +113,8 @@ class HttpByUrl(UrlClients):
         record_key_prefix(cluster, self._trial_prefix, has_own_client=True)
         await Trial(self._service, cluster, self._trial_prefix, deadline_s).try_requests(tries_cas=self._has_cas)
         self.derived_conditions = {name: format_condition(each) for name, each in self._service.conditions.items()}
-        for name, condition in self.derived_conditions.items():
-            logging.getLogger("Derived for http_ok").warning("%s", f"{name}: {condition}")
+        if self.derived_conditions:
+            _log_conditions(self.derived_conditions)
         if self.only_leader_answers:
             leader = await self._deployment.leader(cluster)  # None during an election
             if leader is not None and leader not in cluster.client_facing_nodes:
@@ -130,6 +131,15 @@ class HttpByUrl(UrlClients):
     async def wait_until_served(self, cluster: Cluster, deadline_s: float) -> None:
         """An application opens its port long before its database is back."""
         await Trial(self._service, cluster, self._trial_prefix, deadline_s).wait_for_reads()
+
+
+def _log_conditions(conditions: Mapping[str, str]) -> None:
+    """Write derived conditions to the run's log. They are long, so the terminal only gets a pointer to them."""
+    logger = logging.getLogger("http_ok")
+    logger.setLevel(logging.INFO)
+    logger.warning("Derived success conditions for %s; see clients.log.", join_words(list(conditions)))
+    for name, condition in conditions.items():
+        logger.info("%s: %s", name, condition)
 
 
 def _find_change(api: Api, plan: Plan, workload: WorkloadOperations) -> str:

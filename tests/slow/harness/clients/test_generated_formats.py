@@ -155,7 +155,8 @@ def test_a_leader_in_a_derived_condition_is_untested_until_the_advice_is_followe
     api = Api(1, **traits)
     result = run(api)
     assert result.outcome == "untested"
-    assert "read: status" in caplog.text
+    assert [record.levelname for record in caplog.records if "read: status" in record.message] == ["INFO"]
+    assert "see clients.log" in caplog.text
     gaps = [gap for gap in result.gaps if gap.rule == "fitting_conditions"]
     assert all(api.paths["leader"][-1] in gap.detail.partition("→")[0] for gap in gaps)
     lines = [gap.advice.partition(": ")[2].replace(' == `"n3"`', "") for gap in gaps]
