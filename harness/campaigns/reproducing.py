@@ -10,12 +10,14 @@ from itertools import cycle
 from typing import Final
 
 from splitbrain.archive.store import Run
+from splitbrain.base import clock
 from splitbrain.base.output import escape_line
 from splitbrain.base.words import format_count
 from splitbrain.harness.analysis.outcome import decide_for_search
 from splitbrain.harness.campaigns.planned_runs import PlannedRun, WorkerContext, WorkerResult
 from splitbrain.harness.campaigns.runner import Campaign
 from splitbrain.harness.campaigns.shrinking import open_trials
+from splitbrain.harness.campaigns.tally import RunTally
 from splitbrain.harness.planning.test import Test
 from splitbrain.harness.runs.preparation import prepare_test
 from splitbrain.plan import Plan
@@ -86,12 +88,18 @@ class Reproduction(Campaign):
         self._original = original
         self._runs_max = runs_max
         self._begun = 0
+        self._run_start_ns = 0
 
     def next_run(self) -> _Rerun | None:
         if self._begun == self._runs_max or self._begun > self.outcomes.total():
             return None
         self._begun += 1
+        self._run_start_ns = clock.monotonic_ns()
         return _Rerun(name="the replay", plan=next(self._plans))
+
+    def describe_progress(self, _total: RunTally) -> str:
+        elapsed_s = (clock.monotonic_ns() - self._run_start_ns) / 1e9
+        return f"run {self._begun} of {self._runs_max}: running for {elapsed_s:.0f} s"
 
     def add(self, _planned_run: _Rerun, result: WorkerResult[None]) -> None:
         self.outcomes[result.outcome] += 1

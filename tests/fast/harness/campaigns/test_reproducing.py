@@ -6,9 +6,12 @@ from types import SimpleNamespace as Stub
 
 import pytest
 
+from splitbrain.base import clock
 from splitbrain.harness.campaigns.planned_runs import WorkerResult
 from splitbrain.harness.campaigns.reproducing import Reproduction
+from splitbrain.harness.campaigns.tally import RunTally
 from splitbrain.harness.health.exits import EXITED, check_servers
+from splitbrain.harness.publishing.progress import StatusLine
 from splitbrain.observations.servers import ServerExit
 from splitbrain.plan import Plan
 from tests.support.synthetic_servers import make_servers
@@ -47,3 +50,18 @@ def test_a_plan_is_rerun_until_its_finding_shows(endings: list[str], words: str,
         campaign.add(planned_run, WorkerResult(outcome=result.outcome, run=run))
     assert campaign.describe() == f"The finding showed in {words}."
     assert campaign.find_exit_code() == exit_code
+
+
+def test_piped_output_shows_progress_during_a_run(monkeypatch, capsys) -> None:
+    now = Stub(seconds=0)
+    monkeypatch.setattr(clock, "monotonic_ns", lambda: now.seconds * 10**9)
+    campaign = Reproduction([Plan(on="local")], make_result("panic"), runs_max=3)
+    status = StatusLine()
+    campaign.next_run()
+    while now.seconds < 12:
+        now.seconds += 1
+        status.show(campaign.describe_progress(RunTally()))
+    assert capsys.readouterr().err.splitlines() == [
+        "     5 s  run 1 of 3: running for 5 s",
+        "    10 s  run 1 of 3: running for 10 s",
+    ]
