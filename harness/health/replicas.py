@@ -35,7 +35,7 @@ DIVERGED: Final = AnomalyKind(
     one="difference between replicas",
     many="differences between replicas",
     counted="differences",
-    severity=75,
+    severity=44,  # below "non-linearizable": an anomaly that clients saw has steps to show
     cause="lost write",
 )
 STUCK: Final = AnomalyKind(

@@ -14,6 +14,7 @@ from splitbrain.checkers.core.protocol import Budget
 from splitbrain.checkers.durability.checker import Durability
 from splitbrain.harness.analysis.analyze import analyze
 from splitbrain.harness.analysis.suites import suite_of
+from splitbrain.harness.health.replicas import DIVERGED
 from splitbrain.history import Header, History
 from splitbrain.history.op import FINAL_READS, LEADER_SEEN, NEMESIS, Op
 from splitbrain.observations.servers import ServerExit
@@ -38,7 +39,7 @@ from splitbrain.reports.html.page import Content, render_html
 from splitbrain.reports.html.picture import draw_counterexample as draw_for_page
 from splitbrain.verdicts.anomalies import find_kind
 from splitbrain.verdicts.result import FaultEvidence
-from splitbrain.verdicts.verdict import Anomaly
+from splitbrain.verdicts.verdict import Anomaly, Verdict
 from tests.support.synthetic_evidence import build_evidence
 from tests.support.synthetic_runs import MS, SECOND
 
@@ -576,3 +577,14 @@ def test_the_badge_does_not_blame_the_configuration_for_what_the_plan_requires()
     counterexample = msgspec.structs.replace(build(history), why=why)
     page = render_html(Content(result=result, history=history, counterexample=counterexample))
     assert "Violates a required guarantee" in page
+
+
+def test_replicas_that_differ_do_not_displace_a_counterexample_with_steps() -> None:
+    history = record(MISSED)
+    result = analyze(history, suite_of(history.header), Budget(30.0))
+    difference = Anomaly(name=DIVERGED.name, guarantee="convergence", sentence="n2 had nothing for x.")
+    audit = Verdict(checker="replicas", answer="invalid", summary="", anomalies=(difference,), kinds=(DIVERGED,))
+    result = msgspec.structs.replace(result, verdicts=(audit, *result.verdicts), findings=())
+    counterexample = build_counterexample(result, CounterexampleSources(history))
+    assert [step.text for step in counterexample.moments] == [WRITE, READ]
+    assert counterexample.groups[-1].name == DIVERGED.name
