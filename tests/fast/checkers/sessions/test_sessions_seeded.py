@@ -316,7 +316,7 @@ def test_a_session_may_span_processes_and_is_named():
     script = Script()
     script.write(1, 17, session="blue")
     script.read(2, None, session="blue")
-    assert only_anomaly(RYW, script).sentence.startswith("session blue wrote 17")
+    assert only_anomaly(RYW, script).sentence.startswith("p2's session blue wrote 17")
 
 
 def test_a_compare_and_set_writes_and_a_failed_one_reads_where_the_header_says_so():
