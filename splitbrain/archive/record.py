@@ -242,15 +242,17 @@ def name_nightly(
         combinations: What it tests.
         earlier: The runs that the store has.
         seeds: For a shard: its combinations with their seeds. It repeats a batch only if it repeats one of these.
-        file: Its nightly file, if it has one. It never repeats the runs of another file.
+        file: Its nightly file, if it has one. Unless it is a shard, it repeats the runs of that file whatever their
+            options. It never repeats the runs of another file.
     """
     day = began.date().isoformat()
     batches = [record for record in earlier if record.nightly.startswith(day)]
     current = max((record.nightly for record in batches), default=day)
-    related = [record for record in batches if record.file in ("", file)]
-    similar = [record for record in related if record.nightly == current and record.combination in combinations]
+    related = [record for record in batches if record.nightly == current and record.file in ("", file)]
+    similar = [record for record in related if record.combination in combinations]
     repeats = any(seeds is None or (record.combination, record.seed) in seeds for record in similar)
-    return f"{day}T{began:%H%M%S}" if repeats else current
+    repeats_file = bool(file) and seeds is None and any(record.file == file for record in related)
+    return f"{day}T{began:%H%M%S}" if repeats or repeats_file else current
 
 
 def finding_id(configuration: str, fault: str, anomaly: str) -> str:

@@ -62,3 +62,13 @@ def test_only_the_same_file_replaces_a_failed_summary(configuration, exit_code, 
         assert run("second.toml", passing) != 0
         assert element in Path("store/nights/latest.xml").read_text()
     assert run("first.toml", passing) == 0
+
+
+def test_repeating_a_file_with_other_options_replaces_its_failures(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path("cart.toml").write_text(PLAN)
+    Path("nightly.toml").write_text('plan = "cart.toml"\n[[configurations]]\nexpect = "holds"')
+    command = ["nightly", "nightly.toml", "--jobs", "1", "--store", "store"]
+    assert main([*command, "--replication", "async", "--read", "follower"]) == 1
+    assert main(command) == 0
+    assert "<failure" not in Path("store/nights/latest.xml").read_text()
