@@ -200,6 +200,7 @@ class CustomServer(System):
     _image = Image("", "")
     _first_listened_s = 0.0
     _only_leader_listens = False
+    _is_leader_output_unusable = False
 
     def with_plan(self, plan: Plan, *, needs_client: bool = True) -> Self:
         """Return a copy that runs the plan's commands.
@@ -377,6 +378,18 @@ class CustomServer(System):
         """Return where the commands for a node run; None for this machine."""
         return node if self.settings["commands_on"] == "container" and isinstance(node, HasContainer) else None
 
+    async def wait_ready(self, cluster: Cluster, options: Mapping[str, Any], timeout_s: float) -> None:
+        """Wait as any system does, but raise InfrastructureError if the leader command's output stays unusable.
+
+        A SetupError at the time limit would count as a slow start, although the servers may be ready.
+        """
+        try:
+            await super().wait_ready(cluster, options, timeout_s)
+        except SetupError as error:
+            if self._is_leader_output_unusable:
+                raise InfrastructureError(str(error)) from error
+            raise
+
     def describe_delay(self, timeout_s: float) -> str:
         return f"The servers were not ready after {timeout_s:g} s"
 
@@ -402,15 +415,16 @@ class CustomServer(System):
         answers, _ = await self._query_leaders(cluster)
         return ClusterStatus.from_reported_leaders(answers, len(cluster.nodes))
 
-    async def _query_leaders(self, cluster: Cluster) -> tuple[dict[str, str], str]:
+    async def _query_leaders(self, cluster: Cluster) -> tuple[dict[str, str], _ShellResult]:
         """Run the leader command for each node, or once if it runs on this machine and has no placeholders.
 
         Returns:
-            The responses, as in `ClusterStatus.answers`, and one output.
+            The responses, as in `ClusterStatus.answers`, and the result of one command.
         """
         members = self.members_of(cluster)
+        result = _ShellResult(succeeded=True, output="")
         if self.settings["leader_command"] == NO_LEADER:
-            return {node.name: node.name for node in members.nodes}, ""
+            return {node.name: node.name for node in members.nodes}, result
         commands = {
             node.name: (fill_in(self.settings["leader_command"], node, members), self._find_container(node))
             for node in members.nodes
@@ -421,7 +435,6 @@ class CustomServer(System):
         }
         names = list_names(members, cluster.aliases)
         answers: dict[str, str] = {}
-        output = ""
         pending = set(tasks.values())
         try:
             while pending:
@@ -432,15 +445,15 @@ class CustomServer(System):
                 if not done:
                     break
                 for node in [node for node, command in commands.items() if tasks[command] in done]:
-                    succeeded, output = tasks[commands[node]].result()
-                    leader = parse_leader_output(output, node, names) if succeeded else None
+                    result = tasks[commands[node]].result()
+                    leader = parse_leader_output(result.output, node, names) if result.succeeded else None
                     if leader is not None:
                         answers[node] = leader
         finally:
             for task in tasks.values():
                 task.cancel()
             await asyncio.gather(*tasks.values(), return_exceptions=True)
-        return {node: answers[node] for node in commands if node in answers}, output
+        return {node: answers[node] for node in commands if node in answers}, result
 
     async def find_version(self, cluster: Cluster, node: str) -> str | None:
         """Commands report no version, so this reports only whether the node is ready."""
@@ -455,6 +468,7 @@ class CustomServer(System):
 
     async def explain_not_ready(self, cluster: Cluster) -> str:
         """Say which node is not ready, or that the leader command names no leader; "" if the cluster is ready."""
+        self._is_leader_output_unusable = False
         members = self.members_of(cluster)
         # An application is ready only if its backends are.
         nodes = [node for node in members.nodes if node.name not in cluster.backend_nodes]
@@ -466,12 +480,15 @@ class CustomServer(System):
             missing = ""
         if missing or not self.settings["leader_command"]:
             return missing
-        answers, output = await self._query_leaders(cluster)
+        answers, result = await self._query_leaders(cluster)
         if any(answers.values()):
             return ""
         if answers:
             return f"no node reports being the leader (for a leaderless system, use --leader-command {NO_LEADER})"
-        return f"--leader-command must print the name or address of one node, or yes or no, but gave {output!r}"
+        if not result.succeeded:
+            return f"--leader-command failed: {result.output}"
+        self._is_leader_output_unusable = True
+        return f"--leader-command must print the name or address of one node, or yes or no, but gave {result.output!r}"
 
     def _note_listeners(self, members: Members, listening: int) -> None:
         """Infer from the number of open ports whether followers listen. If so, every node must listen to be ready."""

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from splitbrain.base.errors import SetupError, UsageError
+from splitbrain.harness.cli import main
 from splitbrain.harness.cli.plan_arguments import parse, parse_fields
 from splitbrain.harness.clients.programs import ProgramClient
 from splitbrain.harness.products.custom_server import SYSTEM, fill_in
@@ -85,12 +86,21 @@ def test_the_leader_command_names_one_node(command, leader):
         (["no-such-program"], "--ready-command cannot be run on this machine: .*no-such-program"),
         (["test {node} = n1"], "0 s: n2: --ready-command failed: no output, exit status 1"),
         (["true", "--leader-command", "echo no"], "no node reports being the leader"),
-        (["true", "--leader-command", "echo nobody"], "but gave 'nobody'"),
+        (["true", "--leader-command", "echo starting; false"], "--leader-command failed: starting"),
     ],
 )
 def test_a_cluster_that_is_not_ready_says_why(words, message):
     with pytest.raises(SetupError, match=message):
         asyncio.run(parse_own("--ready-command", *words).system.wait_ready(CLUSTER, {}, 0))
+
+
+def test_unusable_output_of_the_leader_command_is_not_a_slow_start(tmp_path, capsys):
+    words = shlex.split(
+        "run --on local --nodes 1 --nemesis none --server 'sleep 60' --client redis://{host}:{port}"
+        " --ready-command true --leader-command 'echo nobody' --start-limit 1"
+    )
+    assert main([*words, "--store", str(tmp_path)]) == 255
+    assert "but gave 'nobody'" in " ".join("".join(capsys.readouterr()).split())
 
 
 def test_a_long_wait_is_explained_once(monkeypatch, tmp_path, caplog):
