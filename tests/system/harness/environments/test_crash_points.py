@@ -112,6 +112,7 @@ async def read_files(cluster, *, wipe: bool = False) -> str:
 POINTS = [
     (Trigger("create", file="snap.tmp", when="after"), "old-7=old snap.tmp="),
     (Trigger("create", when="after", besides=("old-#",)), "old-7=old snap.tmp="),
+    (Trigger("create", file="snap.tmp", when="next-sync"), "old-7=old snap.tmp=new"),
     (Trigger("sync"), "old-7=old snap.tmp=new"),
     (Trigger("rename", file="snap-#", when="after"), "old-7=old snap-12=new"),
     (Trigger("remove", file="old-*", when="after"), "snap-12=new"),

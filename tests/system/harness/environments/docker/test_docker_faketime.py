@@ -40,6 +40,20 @@ def test_postgresql_reports_the_shifted_time_itself() -> None:
     asyncio.run(scenario())
 
 
+def test_a_paused_server_has_the_offset_with_which_it_resumes() -> None:
+    async def scenario() -> None:
+        context, options = force_faketime(postgres.SYSTEM)
+        async with context as cluster:
+            await postgres.SYSTEM.wait_ready(cluster, options, 600)
+            await cluster.processes.pause("n1")
+            await cluster.clocks.set_offset_ns("n1", DAY_S * 10**9)
+            assert await cluster.clocks.offset_ns("n1") == DAY_S * 10**9
+            await cluster.processes.resume("n1")
+            assert round(await cluster.clocks.offset_ns("n1") / 1e9) == DAY_S
+
+    asyncio.run(scenario())
+
+
 def test_etcd_is_found_to_be_unaffected() -> None:
     async def scenario() -> str:
         context, options = force_faketime(etcd.SYSTEM)
