@@ -25,6 +25,7 @@ from splitbrain.harness.analysis.rows import Scope, build_rows
 from splitbrain.harness.health.activity import Coverage, write_reason
 from splitbrain.verdicts.anomalies import count_anomalies
 from splitbrain.verdicts.result import (
+    ALWAYS_REFUSED,
     MOSTLY_UNAVAILABLE,
     ErrorCount,
     ExplainedOutcome,
@@ -141,9 +142,9 @@ def decide_for_search(result: Result) -> ExplainedOutcome:
     """Like `Result.for_campaigns`, for one of the many runs that search for a violation.
 
     Such a run injects faults as fast as it can, and has one of several workloads. So it is valid even if its
-    cluster was mostly unavailable, or if it leaves some guarantees to other runs.
+    cluster was mostly unavailable, or if it leaves some guarantees or refused faults to other runs.
     """
-    has_evidence = all(gap.is_tolerated or gap.rule == MOSTLY_UNAVAILABLE for gap in result.gaps)
+    has_evidence = all(gap.is_tolerated or gap.rule in (MOSTLY_UNAVAILABLE, ALWAYS_REFUSED) for gap in result.gaps)
     checked = {row.outcome for row in result.guarantees if row.checker and not row.advice}
     is_open = any(verdict.answer == "unknown" and verdict.role == "measure" for verdict in result.verdicts)
     is_unclear = any(finding.is_unclear for finding in result.findings)

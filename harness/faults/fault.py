@@ -66,6 +66,10 @@ class NotNow(Exception):  # noqa: N818 (it is a result, not an error)
     """The fault cannot be injected or healed at the moment, for example because another fault hides the evidence."""
 
 
+class Refused(NotNow):
+    """The system was asked to perform the fault, such as a switchover, and did not."""
+
+
 class Fault(Protocol):
     """One injection of a fault type. `FaultKind.make` creates a new instance for each."""
 

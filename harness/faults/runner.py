@@ -21,11 +21,13 @@ from splitbrain.harness.faults.fault import (
     FaultKind,
     Nodes,
     NotNow,
+    Refused,
     RestrictsTargets,
 )
 from splitbrain.harness.faults.phases import JOIN, NodePhases
 from splitbrain.harness.faults.targets import ClusterView, describe_missing
 from splitbrain.history.op import Op
+from splitbrain.observations.faults import REFUSED
 from splitbrain.plan.script import BRIEF_LAG_WRITES, CATCH_UP, START
 
 
@@ -78,7 +80,8 @@ class FaultRunner:
             evidence = await self._inject_on(nodes)
         except NotNow as reason:
             self._deactivate(is_undone=True)
-            return op.fail(f"no-target: {reason}")
+            code = REFUSED if isinstance(reason, Refused) else "no-target"
+            return op.fail(f"{code}: {reason}")
         except InfrastructureError as error:
             evidence = Evidence(str(error), proven=False)
         assert self.active is not None

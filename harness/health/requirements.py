@@ -47,13 +47,19 @@ from splitbrain.history.operations import OK
 from splitbrain.history.reasons import strip_code
 from splitbrain.observations.access import find_empty_polls
 from splitbrain.observations.circumstances import LEADER
-from splitbrain.observations.faults import BRIEF_NS, WITHOUT_PROOF, FaultWindow
+from splitbrain.observations.faults import BRIEF_NS, WITHOUT_PROOF, FaultWindow, find_refusals
 from splitbrain.observations.profile import INFERRED, learn_profile
 from splitbrain.plan.groups import COORDINATOR
 from splitbrain.plan.plan import AUTO_TARGET
 from splitbrain.plan.script import split_target
 from splitbrain.verdicts.fault_facts import name_fault
-from splitbrain.verdicts.result import MOSTLY_UNAVAILABLE, UNCHANGED_LEADER, CoverageGap, RequirementResult
+from splitbrain.verdicts.result import (
+    ALWAYS_REFUSED,
+    MOSTLY_UNAVAILABLE,
+    UNCHANGED_LEADER,
+    CoverageGap,
+    RequirementResult,
+)
 
 SUCCESSES_MIN: Final = 20
 """How many operations must succeed before the final reads."""
@@ -389,6 +395,9 @@ def _may_leave_out_kinds(run: RecordedRun) -> bool:
 
 def _need_every_kind_of_fault(run: RecordedRun) -> Iterator[CoverageGap]:
     if _may_leave_out_kinds(run):
+        refused_kinds = find_refusals(run.history.fault_events).keys() - {fault.kind for fault in run.faults}
+        for gap in _find_ineffective_kinds(run, sorted(refused_kinds)):
+            yield replace(gap, rule=ALWAYS_REFUSED)
         return
     plan = run.plan
     # A fault with a trigger is not required where there are others, since the trigger may never fire.

@@ -3,7 +3,7 @@
     switchover = { command = "patronictl switchover --force --candidate {follower}" }
 
 The evidence is the new leader that the system reports, or else the plan's `verify`. An inferred leader is no evidence.
-A refusal changes nothing, so it is recorded like any fault that cannot be injected now, and is retried.
+A refusal changes nothing, so it is retried like any fault that cannot be injected now.
 
 Limitations: an election that happens by chance just after the request counts, if the requested follower wins it.
 """
@@ -15,7 +15,7 @@ from typing import Final
 
 from splitbrain.base import registry
 from splitbrain.base.blocking_calls import call
-from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, NotNow
+from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, NotNow, Refused
 from splitbrain.harness.faults.targets import ClusterView
 from splitbrain.harness.products.fault_commands import (
     FaultCommand,
@@ -73,7 +73,7 @@ class Switchover:
                 refusals.append(str(refusal))
             if loop.time() > last_attempt_s:
                 break
-        raise NotNow("; ".join(dict.fromkeys(refusals)))
+        raise Refused("; ".join(dict.fromkeys(refusals)))
 
     async def heal(self, nodes: Nodes) -> Evidence:
         return Evidence("nothing to undo", proven=True)

@@ -29,6 +29,8 @@ from splitbrain.verdicts.fault_facts import NO_KINDS, FaultFacts, find_facts
 
 NOT_DONE: Final = frozenset({"no-target", "nothing-to-cut", "unknown-fault"})
 """The error codes with which the nemesis reports that it didn't attempt a fault."""
+REFUSED: Final = "refused"
+"""The error code of a fault that the system was asked to perform, and did not."""
 BRIEF_NS: Final = 10_000_000
 """A fault that ends sooner, and leaves nothing behind, resembles the usual jitter of a network or a scheduler."""
 NOTHING_TO_HEAL: Final = "nothing-to-heal"
@@ -175,6 +177,11 @@ def fault_windows(events: Iterable[Op], kinds: Mapping[str, FaultFacts] = NO_KIN
     if not kinds:
         return list(builder.windows.values())
     return [replace(window, stored_facts=kinds.get(window.kind)) for window in builder.windows.values()]
+
+
+def find_refusals(events: Iterable[Op]) -> dict[str, str]:
+    """Return the fault types that the system refused at least once, each with its last error."""
+    return {op.starts: str(op.error) for op in events if op.starts and _parse_error_code(op) == REFUSED}
 
 
 class WindowBuilder:

@@ -171,7 +171,7 @@ class HuntReport(msgspec.Struct, frozen=True, kw_only=True):
         faults_noun: What the rows of faults are: "fault scenarios" or "fault types"; "" if there is no list to try.
         limitations: The classes of bugs that it could not detect, and how to change that, as sentences.
         not_tested: The main `limitations`, in a few words each.
-        untested: The required guarantees that no valid run tested.
+        untested: The required guarantees that no valid run tested, and the requested faults that were always refused.
         common_gaps: The coverage gaps that every valid run had, as sentences.
         warnings: The first warning of each type in any run, such as a service that crashed during a fault.
         problems: Why runs reached no verdict.

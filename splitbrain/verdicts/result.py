@@ -18,6 +18,8 @@ UNCHANGED_LEADER: Final = "unchanged_leader"
 """The rule of a gap that says no more than that no failover was observed."""
 REQUIRED_BY_PLAN: Final = "--check requires it"
 """The `Finding.reason` of a bug in a system without a guarantee table."""
+ALWAYS_REFUSED: Final = "always_refused"
+"""The `CoverageGap.rule` of a fault type in scenarios that the system refused every time."""
 MOSTLY_UNAVAILABLE: Final = "mostly_unavailable"
 """The `CoverageGap.rule` of a cluster that did serve, but for less than half of the time in which it could have."""
 

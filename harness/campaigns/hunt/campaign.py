@@ -189,6 +189,8 @@ class Hunt(Campaign):
         self._missing: Mapping[str, str] = {}  # as in `HuntRunFacts`, for what every valid run so far left untested
         self._warnings: dict[str, str] = {}  # by `CoverageGap.rule` too
         self._untested_kinds = set(plan.nemesis if "nemesis" in fields else ())  # of those that the user requested
+        self._untested_kinds |= plan.list_command_tables().keys() & plan.nemesis
+        self._refusals: dict[str, str] = {}
         self._sampled: Counter[str] = Counter()
         self._values: dict[Column, HuntValue] = {}
         self._cells: dict[tuple[str, Column | None], HuntCell] = {}  # by (fault, column); None is the row's total
@@ -347,6 +349,7 @@ class Hunt(Campaign):
         self._outcomes[outcome] += 1
         self._operations += facts.operations
         self._faults += facts.faults
+        self._refusals.update(facts.refusals)
         if facts.failovers is not None:
             self._failovers = (self._failovers or 0) + facts.failovers
         if planned_run.checks_determinism:
@@ -504,6 +507,8 @@ class Hunt(Campaign):
         not_tested = self.swarm.space.list_not_tested()
         if self._untested_kinds:
             not_tested.insert(0, f"the requested {join_words(sorted(self._untested_kinds))} faults")
+        for kind in sorted(self._untested_kinds & self._refusals.keys()):
+            self._missing = {**self._missing, kind: f"No {kind} succeeded ({self._refusals[kind]})."}
         self.report = HuntReport(
             title=f"{system} on {plan.on}",
             server=server,

@@ -35,7 +35,7 @@ from splitbrain.harness.runs.set_up import UnreachableClockError
 from splitbrain.history.functions import may_write
 from splitbrain.history.op import ENDED_EARLY, INTERRUPTED, NEMESIS, Op
 from splitbrain.observations.exit_reasons import make_signature
-from splitbrain.observations.faults import FaultWindow, fault_windows
+from splitbrain.observations.faults import FaultWindow, fault_windows, find_refusals
 from splitbrain.observations.profile import Profile, learn_profile
 from splitbrain.plan import Plan
 from splitbrain.plan.script import FileOperation, PlannedFault
@@ -153,6 +153,7 @@ class HuntRunFacts:
         violations: The anomalies that violate a guarantee, the most severe type first.
         took_effect: The scenarios, fault types and crash points that took effect, named as the rows of the grid.
         kinds: The types of all faults that took effect.
+        refusals: As `find_refusals` returns them.
         unfinished: Its last scenario, which its end may have interrupted; "" if that had come before, or there was
             none.
         fault_counts: Its faults by type, such as "3 partitions, 1 kill".
@@ -176,6 +177,7 @@ class HuntRunFacts:
     violations: tuple[ViolatedGuarantee, ...] = ()
     took_effect: frozenset[str] = frozenset()
     kinds: frozenset[str] = frozenset()
+    refusals: Mapping[str, str] = field(default_factory=dict)
     unfinished: str = ""
     fault_counts: str = ""
     states: frozenset[str] = frozenset()
@@ -292,6 +294,7 @@ class HuntRun(PlannedRun[HuntRunFacts]):
             violations=self._find_violations(finished),
             took_effect=frozenset(effective_faults),
             kinds=frozenset(window.kind for window in fault_windows(events) if window.had_effect),
+            refusals=find_refusals(events),
             unfinished="" if self.is_simulated else _name_unfinished(self.plan, events),
             fault_counts=format_fault_counts(finished.result.faults),
             states=find_states(finished),

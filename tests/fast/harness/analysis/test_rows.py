@@ -14,7 +14,7 @@ from splitbrain.harness.analysis.rows import Scope
 from splitbrain.harness.cli import main
 from splitbrain.harness.health.recorded_run import RecordedRun
 from splitbrain.plan import Plan
-from splitbrain.verdicts.result import MOSTLY_UNAVAILABLE, CoverageGap, RequirementResult
+from splitbrain.verdicts.result import ALWAYS_REFUSED, MOSTLY_UNAVAILABLE, CoverageGap, RequirementResult
 from splitbrain.verdicts.verdict import Verdict
 from tests.support.synthetic_histories import Script
 from tests.support.synthetic_servers import make_servers
@@ -93,7 +93,12 @@ def test_a_file_in_which_no_writer_reads_does_not_test_read_your_writes(names, c
 
 @pytest.mark.parametrize(
     ("readers", "rule", "outcome"),
-    [(["n2"], MOSTLY_UNAVAILABLE, "valid"), (["n2"], "final_reads", "untested"), ([], MOSTLY_UNAVAILABLE, "untested")],
+    [
+        (["n2"], MOSTLY_UNAVAILABLE, "valid"),
+        (["n2"], ALWAYS_REFUSED, "valid"),
+        (["n2"], "final_reads", "untested"),
+        ([], MOSTLY_UNAVAILABLE, "untested"),
+    ],
 )
 def test_a_run_of_a_search_counts_if_it_tested_some_guarantee(readers, rule, outcome):
     result = analyze(build_history("n1", *readers), [Sessions(BOTH)], Budget(), named=BOTH)

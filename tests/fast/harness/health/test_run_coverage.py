@@ -235,6 +235,22 @@ def test_beside_scenarios_one_injection_may_have_no_effect(misses, is_tested):
     assert (describe_gaps("faults", script, faults=("partition", "disk-full"), planned=planned) == "") == is_tested
 
 
+@pytest.mark.parametrize(
+    ("code", "succeeds_later", "is_tested"),
+    [("refused", False, False), ("refused", True, True), ("no-target", False, True)],
+)
+def test_scenarios_are_untested_if_every_switchover_was_refused(code, succeeds_later, is_tested):
+    script = covered_script()
+    script.event(NEMESIS, "invoke", "start-switchover")
+    script.event(NEMESIS, "fail", "start-switchover", error=f"{code}: not now")
+    if succeeds_later:
+        script.fault("start", "switchover")
+        script.fault("stop", "switchover")
+    planned = (PlannedFault(kind="partition", scenario="partition-leader#1"),)
+    gaps = describe_gaps("faults", script, faults=("partition", "switchover"), planned=planned)
+    assert gaps == ("" if is_tested else "No switchover was injected (refused: not now).")
+
+
 def test_an_unverified_healing_does_not_count():
     script = Script()
     script.fault("start")

@@ -124,6 +124,7 @@ def test_a_switchover_proposes_each_follower_to_the_leader(database, draw):
 def test_a_switchover_that_keeps_the_leader_is_a_refusal(database, command):
     (start,) = database.perform("start-switchover", switchover={"command": command})
     assert start.type == "fail" and "n1 is still the leader" in start.error
+    assert start.error.startswith("refused: ")
 
 
 def test_the_election_of_another_follower_is_no_evidence(database):

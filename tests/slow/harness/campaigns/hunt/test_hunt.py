@@ -323,6 +323,20 @@ def test_the_summary_names_a_requested_fault_type_that_never_took_effect(tmp_pat
     assert "not tested the requested kill faults;" in " ".join(format_summary(report).split())
 
 
+@pytest.mark.parametrize(("later_kind", "outcome"), [("pause", "untested"), ("switchover", "valid")])
+def test_a_hunt_is_untested_if_every_requested_switchover_was_refused(later_kind, outcome, tmp_path):
+    commands = {"command": "false", "verify": "false", "on": "host"}
+    fields = custom_server_fields("serve", nemesis=("pause", "switchover"), switchover=commands)
+    facts = {
+        1: HuntRunFacts(operations=100, faults=1, refusals={"switchover": "refused: no candidate"}),
+        2: HuntRunFacts(operations=100, faults=1, kinds=frozenset({later_kind})),
+    }
+    results = {number: WorkerResult(outcome="valid", is_decided=True, facts=facts[number]) for number in facts}
+    report = run_hunt(Hunt(fields, HuntOptions(runs=2)), results, tmp_path)
+    assert report.outcome == outcome
+    assert ("no candidate" in " ".join(format_summary(report).split())) == (outcome == "untested")
+
+
 def test_a_hunt_names_the_coverage_gaps_that_all_its_valid_runs_had(tmp_path):
     limits = {
         1: {"audit": "n1 and n2 did not answer the audit.", "reads": "No read was slow."},
