@@ -11,9 +11,16 @@ import pytest
 
 from splitbrain.archive.store import create_run
 from splitbrain.base.errors import PlanError
+from splitbrain.harness.analysis import suites
 from splitbrain.harness.analysis.anomaly_types import list_anomaly_types
 from splitbrain.harness.cli import plan_arguments
-from splitbrain.harness.planning.plan_guarantees import find_guaranteed, guarantees_of, list_uncheckable, may_kill_all
+from splitbrain.harness.planning.plan_guarantees import (
+    choose_checkers,
+    find_guaranteed,
+    guarantees_of,
+    list_uncheckable,
+    may_kill_all,
+)
 from splitbrain.harness.planning.repeat_command import repeat_command
 from splitbrain.harness.planning.test import Test
 from splitbrain.harness.publishing import counterexamples
@@ -258,3 +265,11 @@ def test_a_declared_guarantee_holds_under_a_fault_that_no_table_mentions() -> No
 def test_an_error_suggests_no_workload_that_the_clients_cannot_run():
     with pytest.raises(PlanError, match=r"cannot run -w session\. Leave out --check"):
         prepare_test({"system": "kafka", "nemesis": [], "check": ["read-your-writes"]})
+
+
+def test_a_guarantee_that_a_workload_cannot_test_falls_back_to_those_that_it_implies(monkeypatch) -> None:
+    test = parse("-w set")
+    offered = suites.create_checkers(["read-your-writes", "durability"])
+    monkeypatch.setattr(type(test.workload), "checkers", lambda _workload, _plan: offered)  # as a plugin may
+    plan = msgspec.structs.replace(test.plan, check=("sequential",))
+    assert [checker.info.name for checker in choose_checkers(plan, test.workload)] == ["read-your-writes"]
