@@ -150,6 +150,6 @@ def _list_untargeted_roles(result: Result) -> Iterator[_Omission]:
         yield _Omission(f"{faults} on the leader", f"No {faults} targeted the leader.")
     if all(cell.role == LEADER for cell in hits):
         yield _Omission(f"faults on a {FOLLOWER}", f"No fault targeted a {FOLLOWER}.")
-    elects = result.plan.get("options", {}).get("elects", True)
-    if elects and all(cell.phase != ELECTING for cell in hits):
+    # Without any failover, the report already says that failover was not tested.
+    if result.failovers != 0 and all(cell.phase != ELECTING for cell in hits):
         yield _Omission("faults during an election", "No fault began during an election.")

@@ -19,12 +19,12 @@ Start reading at `checker`, which passes each object to the cheapest algorithm t
 
 1. A register with unique values, as in the default workloads, takes O(n log n): the zone algorithm of Gibbons and
    Korach (1997). `zone_arrays` runs it on all keys at once, and `zones` on each key that remains undecided.
-2. A register with repeated values goes to `by_register`, which looks for a `stale` read, and otherwise searches.
+2. A register with repeated values goes to `by_register`, which looks for a stale read, and otherwise searches.
 3. Any other object goes to `by_object`, which tries the model's fast rule (`checkers.datatypes`), and otherwise
    searches.
 
-The `search` (Wing and Gong, 1993; Lowe, 2017) is exponential at worst, and returns "unknown" at the time limit. It
-interleaves `depth_first`, `frontier` and `segments`, on operations that were converted to numbered `steps`.
+`search` (Wing and Gong, 1993; Lowe, 2017) is exponential at worst, and returns "unknown" at the time limit. It
+interleaves `depth_first`, `frontier` and `segments`, on operations that were converted to numbered steps.
 `witness` minimizes a violation, `wording` describes it, and `tally` builds the verdict.
 """
 

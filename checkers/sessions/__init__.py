@@ -5,7 +5,7 @@ A session is the sequence of operations of one client. A guarantee holds if the 
     read-your-writes   each read returns its session's last acknowledged write of the key, or a later write
     monotonic reads    each read returns the write that its session last read from the key, or a later write
 
-By default, that order respects real time. `definition` states all four guarantees, for any data type.
+By default, that order respects real time. `definition` also states monotonic writes and writes-follow-reads.
 
 Source: Terry et al., "Session Guarantees for Weakly Consistent Replicated Data", PDIS 1994.
 Brute-force oracles: `tests/support/oracle/guarantees.py` for registers, and `session_models.py` for all models.

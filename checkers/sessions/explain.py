@@ -354,7 +354,7 @@ class SessionExplainer:
 
 
 def format_session(operations: Operations, row: int) -> str:
-    """Name the session of an operation: "p3", "p20's session", or "p20's session alice".
+    """Name the session of an operation: "p3", or "p20's session 0" if the session has its own name.
 
     It begins with the process, because the steps of a counterexample show only that.
     """
@@ -362,7 +362,7 @@ def format_session(operations: Operations, row: int) -> str:
     if operations.session[row] == operations.process[row]:
         return process
     name = operations.names[operations.session[row]]
-    return f"{process}'s session {name}" if isinstance(name, str) else f"{process}'s session"
+    return f"{process}'s session {name}"
 
 
 def _format_end(elements: list[Any]) -> str:

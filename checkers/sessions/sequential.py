@@ -261,7 +261,6 @@ def _find_unwritten_value(accesses: RegisterAccesses) -> Anomaly | None:
         if not explained and not optional:
             what = f"{_format_value_read(accesses, access.row)}{_format_location(accesses, access.key)}"
             text = f"{format_session(accesses.history.operations, access.row)} found {what}, which was never written."
-            text = text[0].upper() + text[1:]
             certificate = {"ops": [access.invoke]}
             return _anomaly(accesses, text, [access.invoke], "unwritten-value", certificate, access.key)
     return None
@@ -285,7 +284,7 @@ def _cycle_anomaly(accesses: RegisterAccesses, saturation: Saturation) -> Anomal
     keys = {accesses.ops[number].key for number in shown}
     key = keys.pop() if len(keys) == 1 else None
     ops = [accesses.ops[number].invoke for number in shown][:OPS_SHOWN_MAX]
-    return _anomaly(accesses, sentence[0].upper() + sentence[1:], ops, "order-cycle", certificate, key)
+    return _anomaly(accesses, sentence, ops, "order-cycle", certificate, key)
 
 
 def _no_order_anomaly(accesses: RegisterAccesses) -> Anomaly:

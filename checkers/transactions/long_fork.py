@@ -41,7 +41,7 @@ KINDS: Final = (
         headline="Long fork",
         one="pair of reads saw two writes in opposite orders",
         many="pairs of reads saw two writes in opposite orders",
-        severity=42,
+        severity=45,
         cause="stale read",
     ),
 )

@@ -164,8 +164,13 @@ def _build_row(name: str, verdict: Verdict, findings: Sequence[Finding], run: Re
 
 def _has_spared_the_leader(run: RecordedRun) -> bool:
     """Whether a fixed leader ran throughout, so that even writes that it keeps only in memory survived."""
-    was_restarted = bool(run.exits) or any(fault.facts.crashes for fault in run.faults)
-    return run.has_fixed_leader and run.changes_of_leader == 0 and not was_restarted
+    if not run.has_fixed_leader or run.changes_of_leader != 0 or run.servers is None:
+        return False
+    restarted = {server_exit.node for server_exit in run.exits}
+    for fault in run.faults:
+        if fault.facts.crashes:
+            restarted.update(fault.nodes or run.plan.node_names())  # a custom fault may name no node
+    return restarted.isdisjoint(run.servers.leaders)
 
 
 def _describe_routing(name: str, run: RecordedRun | None) -> str:

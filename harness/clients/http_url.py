@@ -136,7 +136,7 @@ class HttpByUrl(UrlClients):
 def _log_conditions(conditions: Mapping[str, str]) -> None:
     """Write derived conditions to the run's log. They are long, so the terminal only gets a pointer to them."""
     logger = logging.getLogger("http_ok")
-    logger.setLevel(logging.INFO)
+    logger.setLevel(logging.INFO)  # the root logger drops INFO
     logger.warning("Derived success conditions for %s; see clients.log.", join_words(list(conditions)))
     for name, condition in conditions.items():
         logger.info("%s: %s", name, condition)

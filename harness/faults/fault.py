@@ -66,7 +66,7 @@ class NotNow(Exception):  # noqa: N818 (it is a result, not an error)
     """The fault cannot be injected or healed at the moment, for example because another fault hides the evidence."""
 
 
-class Refused(NotNow):
+class FaultRefused(NotNow):
     """The system was asked to perform the fault, such as a switchover, and did not."""
 
 

@@ -9,7 +9,7 @@ import asyncio
 from typing import Final
 
 from splitbrain.base.errors import InfrastructureError
-from splitbrain.harness.faults.fault import Evidence, Nodes, NotNow
+from splitbrain.harness.faults.fault import Evidence, FaultRefused, Nodes
 from splitbrain.interfaces.protocols import ChangesMembers, Cluster
 
 WAIT_S: Final = 10.0
@@ -42,7 +42,7 @@ class Membership:
         if rejection is not None:
             text = f"{rejection}; {text}"
             if not is_removed:
-                raise NotNow(text)
+                raise FaultRefused(text)
         return Evidence(text, proven=is_removed, detail=f"without {node}")
 
     async def heal(self, nodes: Nodes) -> Evidence:

@@ -19,9 +19,9 @@ from splitbrain.harness.faults.fault import (
     Evidence,
     FaultContext,
     FaultKind,
+    FaultRefused,
     Nodes,
     NotNow,
-    Refused,
     RestrictsTargets,
 )
 from splitbrain.harness.faults.phases import JOIN, NodePhases
@@ -80,7 +80,7 @@ class FaultRunner:
             evidence = await self._inject_on(nodes)
         except NotNow as reason:
             self._deactivate(is_undone=True)
-            code = REFUSED if isinstance(reason, Refused) else "no-target"
+            code = REFUSED if isinstance(reason, FaultRefused) else "no-target"
             return op.fail(f"{code}: {reason}")
         except InfrastructureError as error:
             evidence = Evidence(str(error), proven=False)

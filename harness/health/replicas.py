@@ -44,7 +44,7 @@ STUCK: Final = AnomalyKind(
     single="A replica did not catch up",
     one="replica did not catch up",
     many="replicas did not catch up",
-    severity=45,
+    severity=43,
     cause="lost write",
 )
 INFO: Final = CheckerInfo(name="replicas", guarantees=(CONVERGENCE,), kinds=(DIVERGED, STUCK))

@@ -15,7 +15,7 @@ from msgspec import UNSET
 from msgspec.structs import replace
 
 from splitbrain.harness.faults.catalogue import find_fault
-from splitbrain.harness.faults.schedule.failovers import can_fail_over, choose_wait_s
+from splitbrain.harness.faults.schedule.failovers import choose_wait_s, suits_failover_schedule
 from splitbrain.harness.faults.schedule.scenarios import SCENARIOS, choose_scenarios, find_scenario
 from splitbrain.harness.planning.plan_guarantees import find_guaranteed, may_kill_all
 from splitbrain.harness.planning.test import Test
@@ -97,7 +97,7 @@ def with_failovers(test: Test, fields: Collection[str]) -> Plan:
     lifecycle = test.system.lifecycle
     is_tuned = not {*fields, *test.system.defaults}.isdisjoint({"scenarios", *TIMING_FIELDS})
     is_wanted = not is_tuned if plan.failovers is UNSET else plan.failovers
-    if not is_wanted or not can_fail_over(plan):
+    if not is_wanted or not suits_failover_schedule(plan):
         return plan
     if "time_limit_s" in fields or "failover_wait_s" in fields or not lifecycle.elects:
         return replace(plan, failovers=True)

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from splitbrain.base import registry
 from splitbrain.base.errors import PlanError
 from splitbrain.harness.clients.urls import is_url
-from splitbrain.harness.faults.schedule.failovers import can_fail_over, choose_wait_s
+from splitbrain.harness.faults.schedule.failovers import choose_wait_s, suits_failover_schedule
 from splitbrain.harness.planning.plan_guarantees import uses_data_directory
 from splitbrain.harness.planning.resolve import find_level
 from splitbrain.harness.planning.selection import select
@@ -56,7 +56,7 @@ def repeat_command(plan: Plan) -> str:
     if plan.failovers and lifecycle.elects and not plan.failover_wait_s:
         needed.append("time_limit_s")  # otherwise the run might grow
     is_tuned = bool(plan.scenarios) or not {*needed, *selection.system.defaults}.isdisjoint(TIMING_FIELDS)
-    if not plan.failovers and not is_tuned and can_fail_over(plan):
+    if not plan.failovers and not is_tuned and suits_failover_schedule(plan):
         needed.append("interval_s")  # otherwise it would get the failover schedule
     settings = {FLAGS[name]: getattr(plan, name) for name in needed}
     for name, (flag, _) in THRESHOLDS.items():

@@ -13,7 +13,7 @@ import msgspec
 
 from splitbrain.base.errors import PlanError
 from splitbrain.harness.faults.catalogue import find_fault, find_needs
-from splitbrain.harness.faults.schedule.failovers import SCENARIO_S, can_fail_over
+from splitbrain.harness.faults.schedule.failovers import SCENARIO_S, suits_failover_schedule
 from splitbrain.harness.faults.schedule.scenarios import find_scenario
 from splitbrain.harness.planning.resolve import Survey, resolve
 from splitbrain.harness.planning.selection import Selection, find_environments_with, select
@@ -55,7 +55,7 @@ SAMPLED: Final = (
 )
 FAILOVERS_POSSIBLE: Final = Condition(
     f"replicas with a leader; a partition, pause or kill; and {SCENARIO_S:g} s for each fault type",
-    lambda run: not run.plan.failovers or can_fail_over(run.plan),
+    lambda run: not run.plan.failovers or suits_failover_schedule(run.plan),
 )
 TARGETED: Final = Condition("a --target other than none", lambda run: run.plan.target != "none")
 PCT: Final = Condition("--world scheduler=pct", lambda run: run.plan.world.get("scheduler") == "pct")

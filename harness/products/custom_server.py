@@ -78,6 +78,9 @@ INIT_LINES: Final = 5
 NOT_FOUND: Final = re.compile(r"^\S*sh: .*: (?:command )?not found$", re.MULTILINE)
 """A shell's message about a missing program. In a pipeline, the exit status does not show that."""
 STARTS_SERVERS: Final = Condition("--server or --image", lambda run: not environment_traits(run.plan.on).attaches)
+NO_OUTPUT: Final = "no output, exit status"
+BLANK_OUTPUTS: Final = (f"{NO_OUTPUT} 0", '""', "null")
+"""What a correct leader command may give while there is no leader."""
 ONLY_LEADER_ANSWERS: Final = Option("only_leader_answers", False, "whether only the leader serves clients")
 
 
@@ -379,7 +382,7 @@ class CustomServer(System):
         return node if self.settings["commands_on"] == "container" and isinstance(node, HasContainer) else None
 
     async def wait_ready(self, cluster: Cluster, options: Mapping[str, Any], timeout_s: float) -> None:
-        """Wait as any system does, but raise InfrastructureError if the leader command's output stays unusable.
+        """Wait until ready. Raises `InfrastructureError` if the leader command's output stays unusable.
 
         A SetupError at the time limit would count as a slow start, although the servers may be ready.
         """
@@ -415,16 +418,15 @@ class CustomServer(System):
         answers, _ = await self._query_leaders(cluster)
         return ClusterStatus.from_reported_leaders(answers, len(cluster.nodes))
 
-    async def _query_leaders(self, cluster: Cluster) -> tuple[dict[str, str], _ShellResult]:
+    async def _query_leaders(self, cluster: Cluster) -> tuple[dict[str, str], list[_ShellResult]]:
         """Run the leader command for each node, or once if it runs on this machine and has no placeholders.
 
         Returns:
-            The responses, as in `ClusterStatus.answers`, and the result of one command.
+            The responses, as in `ClusterStatus.answers`, and the results of the commands that ended in time.
         """
         members = self.members_of(cluster)
-        result = _ShellResult(succeeded=True, output="")
         if self.settings["leader_command"] == NO_LEADER:
-            return {node.name: node.name for node in members.nodes}, result
+            return {node.name: node.name for node in members.nodes}, []
         commands = {
             node.name: (fill_in(self.settings["leader_command"], node, members), self._find_container(node))
             for node in members.nodes
@@ -435,6 +437,7 @@ class CustomServer(System):
         }
         names = list_names(members, cluster.aliases)
         answers: dict[str, str] = {}
+        results = []
         pending = set(tasks.values())
         try:
             while pending:
@@ -446,6 +449,7 @@ class CustomServer(System):
                     break
                 for node in [node for node, command in commands.items() if tasks[command] in done]:
                     result = tasks[commands[node]].result()
+                    results.append(result)
                     leader = parse_leader_output(result.output, node, names) if result.succeeded else None
                     if leader is not None:
                         answers[node] = leader
@@ -453,7 +457,7 @@ class CustomServer(System):
             for task in tasks.values():
                 task.cancel()
             await asyncio.gather(*tasks.values(), return_exceptions=True)
-        return {node: answers[node] for node in commands if node in answers}, result
+        return {node: answers[node] for node in commands if node in answers}, results
 
     async def find_version(self, cluster: Cluster, node: str) -> str | None:
         """Commands report no version, so this reports only whether the node is ready."""
@@ -480,15 +484,18 @@ class CustomServer(System):
             missing = ""
         if missing or not self.settings["leader_command"]:
             return missing
-        answers, result = await self._query_leaders(cluster)
+        answers, results = await self._query_leaders(cluster)
         if any(answers.values()):
             return ""
         if answers:
             return f"no node reports being the leader (for a leaderless system, use --leader-command {NO_LEADER})"
-        if not result.succeeded:
-            return f"--leader-command failed: {result.output}"
-        self._is_leader_output_unusable = True
-        return f"--leader-command must print the name or address of one node, or yes or no, but gave {result.output!r}"
+        if failures := [result.output for result in results if not result.succeeded]:
+            return f"--leader-command failed: {failures[0]}"
+        outputs = [result.output for result in results if result.output not in BLANK_OUTPUTS]
+        if not outputs:
+            return "--leader-command prints no leader"
+        self._is_leader_output_unusable = True  # for `wait_ready`
+        return f"--leader-command must print the name or address of one node, or yes or no, but gave {outputs[0]!r}"
 
     def _note_listeners(self, members: Members, listening: int) -> None:
         """Infer from the number of open ports whether followers listen. If so, every node must listen to be ready."""
@@ -593,7 +600,7 @@ async def _run(
         if excerpt:
             problem += f": {excerpt}"
         return _ShellResult(succeeded=False, output=problem)
-    return _ShellResult(succeeded=status == 0, output=excerpt or f"no output, exit status {status}")
+    return _ShellResult(succeeded=status == 0, output=excerpt or f"{NO_OUTPUT} {status}")
 
 
 async def _run_in_group(argv: Sequence[str], timeout_s: float) -> subprocess.CompletedProcess[bytes]:

@@ -17,7 +17,7 @@ from dataclasses import replace
 from typing import Final
 
 from splitbrain.base import registry
-from splitbrain.harness.faults.fault import Evidence, Fault, FaultContext, FaultKind, Nodes, NotNow
+from splitbrain.harness.faults.fault import Evidence, Fault, FaultContext, FaultKind, FaultRefused, Nodes, NotNow
 from splitbrain.harness.faults.membership import POLL_S, WAIT_S, Membership
 from splitbrain.harness.faults.targets import ClusterView
 from splitbrain.harness.products.custom_server import find_named_nodes, list_names
@@ -87,7 +87,7 @@ class CommandMembership:
                 break
         text = f"`remove` {ending.describe()}; {observation}"
         if has_failed and is_member:
-            raise NotNow(text)
+            raise FaultRefused(text)
         return Evidence(text, proven=False)
 
     async def heal(self, nodes: Nodes) -> Evidence:

@@ -15,7 +15,7 @@ from typing import Final
 
 from splitbrain.base import registry
 from splitbrain.base.blocking_calls import call
-from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, Nodes, NotNow, Refused
+from splitbrain.harness.faults.fault import Evidence, FaultContext, FaultKind, FaultRefused, Nodes, NotNow
 from splitbrain.harness.faults.targets import ClusterView
 from splitbrain.harness.products.fault_commands import (
     FaultCommand,
@@ -73,7 +73,7 @@ class Switchover:
                 refusals.append(str(refusal))
             if loop.time() > last_attempt_s:
                 break
-        raise Refused("; ".join(dict.fromkeys(refusals)))
+        raise FaultRefused("; ".join(dict.fromkeys(refusals)))
 
     async def heal(self, nodes: Nodes) -> Evidence:
         return Evidence("nothing to undo", proven=True)

@@ -16,7 +16,7 @@ from splitbrain.harness.clients.urls import is_program
 from splitbrain.harness.faults.leaders import Leaders
 from splitbrain.harness.faults.nemesis import HEAD_START_S, FaultNemesis
 from splitbrain.harness.faults.not_tested import describe_not_tested, list_not_tested
-from splitbrain.harness.faults.schedule.failovers import can_fail_over, sample_failovers
+from splitbrain.harness.faults.schedule.failovers import sample_failovers, suits_failover_schedule
 from splitbrain.harness.faults.schedule.sampling import sample_faults
 from splitbrain.harness.faults.schedule.script import FaultScript
 from splitbrain.harness.faults.schedule.triggers import ELECTED
@@ -184,7 +184,7 @@ class SetUp:
         lifecycle = self.test.system.lifecycle
         if self.is_driven:
             faults: Sequence[PlannedFault] = ()
-        elif plan.failovers and can_fail_over(plan):
+        elif plan.failovers and suits_failover_schedule(plan):
             faults = sample_failovers(plan, lifecycle, streams.stream("schedule"), keeps_data=may_kill_all(self.test))
         else:
             faults = sample_faults(plan, streams, is_real=is_real)

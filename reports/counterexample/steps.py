@@ -222,16 +222,16 @@ class StepBuilder:
         """
         if call.start_ns is None or call.stop_ns is None or call.status != "ok":
             return call.start_ns
-        awaited_ns = []
+        event_times_ns = []
         for fault in self._faults.values():
             if fault.facts.interrupts and call.node in fault.nodes:
                 if fault.stop_ns is not None:
-                    awaited_ns.append(fault.stop_ns)
+                    event_times_ns.append(fault.stop_ns)
             elif call is self.example.decisive and call.is_read:
-                awaited_ns.append(self._place_fault_ns(fault))
-        awaited_ns += [election.time_ns for election in self._elections if election.node == call.node]
-        has_waited = any(call.start_ns < time_ns < call.stop_ns for time_ns in awaited_ns)
-        return call.stop_ns if has_waited else call.start_ns
+                event_times_ns.append(self._place_fault_ns(fault))
+        event_times_ns += [election.time_ns for election in self._elections if election.node == call.node]
+        spans_event = any(call.start_ns < time_ns < call.stop_ns for time_ns in event_times_ns)
+        return call.stop_ns if spans_event else call.start_ns
 
     @cached_property
     def _origin(self) -> ClientCall | None:

@@ -43,7 +43,7 @@ def describe_leftovers() -> str:
         if len(names) <= 2:
             messages.append(f"Left in place: {', '.join(names)}. To undo that, {remedy}.")
         else:  # list them all, because a campaign does not store the log of every run
-            messages.append(f"Left in place: {len(names)} changes. To undo them, {remedy}:")
+            messages.append(f"Left in place: {len(names)} changes. To undo that, {remedy}:")
             messages += [f"  {name}" for name in sorted(names)]
     return "".join(f"{message}\n" for message in [*messages, *leftovers.values()])
 

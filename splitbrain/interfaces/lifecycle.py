@@ -88,7 +88,7 @@ class Lifecycle:
         are_estimates: Whether the limits are guesses, which a busy machine may exceed, and not what the system
             guarantees. Then only an outage far longer than both `recover_s` and `start_s` is a violation.
         elect_s: How long it takes until a new leader serves after the old one is gone. It sets the pace of faults.
-        elects: Whether it fails over automatically. If not, faults do not wait for a successor, and a run needs none.
+        elects: Whether it fails over automatically. If not, a run does not wait for a failover, or require one.
         may_lose_majority: Whether it recovers automatically after losing a majority. If not, faults affect one node
             at a time. A hunt then uses no fault scenarios, and keeps the pause of the system's `defaults`.
         converges: Whether its replicas hold the same data once they have caught up (`runs/audit.py`).

@@ -188,7 +188,7 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
         scenarios: The fault scenarios to sample from (`faults/schedule/scenarios.py`), if `nemesis` has their fault
             types. They replace the five fields above. A plan that specifies no faults gets the default scenarios.
         failovers: Whether the faults follow the failover schedule (`faults/schedule/failovers.py`). `resolve` sets it
-            if `can_fail_over` holds, unless the user sets one of the six fields above.
+            if `suits_failover_schedule` holds, unless the user sets one of the six fields above.
         failover_wait_s: How long each attempt at the first failover may take, even beyond the time limit.
             `resolve` sets it with `failovers`, unless the user sets the time limit.
         quiet_s: The pause between the final heal and the final reads. `runs/probes.py` adapts it to the cluster.

@@ -19,7 +19,7 @@ UNCHANGED_LEADER: Final = "unchanged_leader"
 REQUIRED_BY_PLAN: Final = "--check requires it"
 """The `Finding.reason` of a bug in a system without a guarantee table."""
 ALWAYS_REFUSED: Final = "always_refused"
-"""The `CoverageGap.rule` of a fault type in scenarios that the system refused every time."""
+"""The `CoverageGap.rule` of a fault type that the system always refused, in a run with scenarios."""
 MOSTLY_UNAVAILABLE: Final = "mostly_unavailable"
 """The `CoverageGap.rule` of a cluster that did serve, but for less than half of the time in which it could have."""
 
@@ -272,7 +272,7 @@ class Result(msgspec.Struct, frozen=True):
         truncated: A sentence when the history was truncated, the run was interrupted, or the system didn't recover
             before the final reads; else "".
         notes: Sentences on how a file was read: its ignored fields, or the verdict and the settings of its run
-            directory. For a run, on lost writes that violate no checked guarantee.
+            directory. For a run, on lost writes that violate no checked guarantee, and on a lasting split brain.
     """
 
     outcome: Outcome

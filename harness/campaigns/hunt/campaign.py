@@ -507,6 +507,7 @@ class Hunt(Campaign):
         not_tested = self.swarm.space.list_not_tested()
         if self._untested_kinds:
             not_tested.insert(0, f"the requested {join_words(sorted(self._untested_kinds))} faults")
+        # Like a guarantee that no run tested, a fault that was always refused makes the hunt untested.
         for kind in sorted(self._untested_kinds & self._refusals.keys()):
             self._missing = {**self._missing, kind: f"No {kind} succeeded ({self._refusals[kind]})."}
         self.report = HuntReport(

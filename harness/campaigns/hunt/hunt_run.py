@@ -153,7 +153,7 @@ class HuntRunFacts:
         violations: The anomalies that violate a guarantee, the most severe type first.
         took_effect: The scenarios, fault types and crash points that took effect, named as the rows of the grid.
         kinds: The types of all faults that took effect.
-        refusals: As `find_refusals` returns them.
+        refusals: The last error of each fault type that the system refused.
         unfinished: Its last scenario, which its end may have interrupted; "" if that had come before, or there was
             none.
         fault_counts: Its faults by type, such as "3 partitions, 1 kill".

@@ -101,7 +101,7 @@ GROUP_SKEWS: Final = {
 }
 
 
-def can_fail_over(plan: Plan) -> bool:
+def suits_failover_schedule(plan: Plan) -> bool:
     """Whether the schedule suits a plan: replicas with a leader, a fault that can remove it, and enough time."""
     has_leader = plan.options.get("leader_command") != "none"
     has_replicas = plan.nodes > 1 and not plan.is_application
@@ -116,7 +116,7 @@ def choose_wait_s(plan: Plan, lifecycle: Lifecycle) -> float:
 
 
 def sample_failovers(plan: Plan, lifecycle: Lifecycle, random: Random, *, keeps_data: bool) -> tuple[PlannedFault, ...]:
-    """Sample more faults than fit into a run for which `can_fail_over` holds.
+    """Sample more faults than fit into a run for which `suits_failover_schedule` holds.
 
     Args:
         keeps_data: Whether a node is meant to have its data after a restart.

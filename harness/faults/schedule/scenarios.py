@@ -168,7 +168,7 @@ class Scenario:
     role: str = ""
 
     def fits(self, plan: Plan, *, elects: bool) -> bool:
-        """Whether the plan has the nodes that the scenario needs, and the system has the automatic failover."""
+        """Whether the scenario can run: the plan has its nodes, and the system elects if it needs a successor."""
         if self.needs_successor and not elects:
             return False
         return plan.nodes >= self.nodes_min and (not self.role or plan.has_role(self.role))
@@ -618,7 +618,7 @@ def find_scenario(name: str) -> Scenario:
     )
 
 
-def list_feasible(kinds: Collection[str], plan: Plan, *, keeps_data: bool, elects: bool = True) -> list[str]:
+def list_feasible(kinds: Collection[str], plan: Plan, *, keeps_data: bool, elects: bool) -> list[str]:
     """List the scenarios that a correct system survives, and that need only these fault types.
 
     Args:

@@ -308,7 +308,7 @@ def test_only_a_credential_may_change_before_cleanup(name: str, may_change: bool
 def test_many_leftovers_are_listed_below_their_remedy() -> None:
     shutdown.manual_undos.update(dict.fromkeys(["keys b*", "keys a*", "keys c*"], "delete them"))
     assert shutdown.describe_leftovers().splitlines() == [
-        "Left in place: 3 changes. To undo them, delete them:",
+        "Left in place: 3 changes. To undo that, delete them:",
         "  keys a*",
         "  keys b*",
         "  keys c*",

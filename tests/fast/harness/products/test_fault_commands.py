@@ -166,6 +166,11 @@ def test_a_node_that_was_not_removed_keeps_its_data(database, members):
     assert not start.value["proven"] and not database.members.wiped
 
 
+def test_a_failed_removal_is_a_refusal(database):
+    (start,) = database.perform("start-membership", membership=MEMBERSHIP | {"remove": "false"})
+    assert start.error.startswith("refused: ")
+
+
 def test_without_a_list_of_members_the_evidence_is_the_exit_of_the_server(database):
     commands = {"remove": "kill {node}", "add": "true"}
     start, stop = database.perform("start-membership stop-membership", membership=commands)

@@ -154,7 +154,7 @@ def test_a_session_is_named_after_the_process_in_the_steps(report):
     events = call(4, "write", 1) + call(20, "write", 2) + call(20, "read", 1)
     text = report([{**event, "session": event["process"] % 10} for event in events], "--check read-your-writes")
     assert "p20 writes 2" in text
-    assert "p20's session" in text
+    assert "p20's session 0" in text
 
 
 @pytest.mark.parametrize("check", ["linearizability", "read-your-writes", "serializable"])

@@ -86,6 +86,9 @@ def test_the_leader_command_names_one_node(command, leader):
         (["no-such-program"], "--ready-command cannot be run on this machine: .*no-such-program"),
         (["test {node} = n1"], "0 s: n2: --ready-command failed: no output, exit status 1"),
         (["true", "--leader-command", "echo no"], "no node reports being the leader"),
+        (["true", "--leader-command", "true"], "prints no leader"),
+        (["true", "--leader-command", "echo '\"\"'"], "prints no leader"),
+        (["true", "--leader-command", "echo starting; test {node} != n2"], "--leader-command failed"),
         (["true", "--leader-command", "echo starting; false"], "--leader-command failed: starting"),
     ],
 )

@@ -63,8 +63,8 @@ def test_different_servers_are_not_mistaken_for_one_cluster() -> None:
 
 def test_services_and_replicas_get_different_scenarios() -> None:
     services = tuple(map(ServiceSelection.parse({"call": "web"}).describe, PROJECT))
-    of_services = list_feasible(["partition"], Plan(nodes=3, services=services), keeps_data=True)
-    of_replicas = list_feasible(["partition"], Plan(nodes=3), keeps_data=True)
+    of_services = list_feasible(["partition"], Plan(nodes=3, services=services), keeps_data=True, elects=True)
+    of_replicas = list_feasible(["partition"], Plan(nodes=3), keeps_data=True, elects=True)
     assert "mute-services" in set(of_services) - set(of_replicas)
     assert "bridge" in set(of_replicas) - set(of_services)
 

@@ -16,6 +16,7 @@ from splitbrain.observations.clock_readings import list_clock_readings
 from splitbrain.plan import Plan
 from splitbrain.plan.plan import merge_fields
 from splitbrain.randomness.streams import Streams
+from splitbrain.reports.coverage import summarize_untested
 
 JOB = {"nemesis": ("partition", "clock-skew")}
 SHORT = JOB | {"nodes": 3, "rate": 30, "time_limit_s": 8, "quiet_s": 0.3, "seed": 1}
@@ -90,11 +91,13 @@ def test_a_system_that_needs_its_majority_loses_one_node_at_a_time(elects):
     assert len({fault.scenario for fault in faults}) == len(faults)
 
 
-@pytest.mark.parametrize(("kind", "is_qualified"), [("partition", True), ("kill", False)])
-def test_the_durability_row_says_if_a_fixed_leader_was_never_killed(kind, is_qualified, tmp_path):
-    result = execute(prepare_test(SHORT | {"nemesis": [kind], "options": {"election": "none"}}), tmp_path).result
+@pytest.mark.parametrize(("target", "is_qualified"), [("n2", True), ("leader", False)])
+def test_the_durability_row_says_if_a_fixed_leader_was_never_killed(target, is_qualified, tmp_path):
+    fields = {"nemesis": ["kill"], "target": target, "options": {"election": "none"}}
+    result = execute(prepare_test(SHORT | fields), tmp_path).result
     [row] = [row for row in result.guarantees if row.guarantee == "durability"]
-    assert ("never killed" in row.detail) == is_qualified
+    assert (row.outcome, "never killed" in row.detail) == ("valid", is_qualified)
+    assert "election" not in summarize_untested(result)
 
 
 @pytest.mark.parametrize("nodes", [2, 3])

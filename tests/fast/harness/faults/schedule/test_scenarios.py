@@ -113,13 +113,15 @@ def test_every_scenario_is_sampled_before_one_is_repeated():
 
 
 def test_a_store_without_a_disk_loses_only_a_leader_that_can_be_replaced():
-    names = list_feasible([*ALL_KINDS, "restart", "crash-loop", "corrupt"], Plan(nodes=3), keeps_data=False)
+    names = list_feasible(
+        [*ALL_KINDS, "restart", "crash-loop", "corrupt"], Plan(nodes=3), keeps_data=False, elects=True
+    )
     harmless = ("partition", "pause", "clock-skew", "latency", "membership", *SCENARIOS["break-connections"].kinds)
     kills = [fault for fault in draw(names) if fault.kind not in harmless]
     assert {(fault.kind, fault.target, fault.cue, fault.until) for fault in kills} == {
         ("kill", "leader", "replaced", "served")
     }
-    assert list_feasible(["partition", "kill"], Plan(nodes=1), keeps_data=False) == []
+    assert list_feasible(["partition", "kill"], Plan(nodes=1), keeps_data=False, elects=True) == []
 
 
 @pytest.mark.parametrize(("writes", "length_s"), [(20, 2.0), (1000, 10.0)], ids=["reached", "a third of the run"])
