@@ -58,7 +58,7 @@ setup: $(VENV)/.installed ## create .venv with splitbrain and the packages of re
 demo: setup ## run two simulated tests: one is valid, one finds a violation
 	@$(BIN)/splitbrain demo
 
-test: $(VENV)/.testing ## the fast tests and the doctests, on all cores: about two minutes on two
+test: $(VENV)/.testing ## the fast tests and the doctests, on all cores: about three minutes on two
 	$(PYTEST) -o testpaths=tests/fast -n auto --dist worksteal $(ARGS)
 
 test-core: develop ## the slow and system tests without the mark extended

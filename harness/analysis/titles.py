@@ -35,6 +35,11 @@ SPLIT_BRAIN: Final = AnomalyKind(
     many="failovers left two primaries that acknowledged writes",
     cause="lost write",
 )
+STANDALONE_MISSES_MIN: Final = 10
+STANDALONE_NOTE: Final = (
+    "No node returned a key that another node had created. The servers may not have formed a cluster:"
+    " check their arguments and their logs."
+)
 
 
 class _Success(NamedTuple):
@@ -88,11 +93,13 @@ class _Registers:
 def find_titles(run: CheckedRun, findings: Sequence[Finding]) -> tuple[list[Title], list[str]]:
     """Return the titles of a run's violation, split brain first, and notes on what the titles leave out."""
     history = run.history
-    if not run.faults or run.plan.nodes == 1 or history.header.model not in REGISTER_MODELS:
+    if not (run.faults or findings) or run.plan.nodes == 1 or history.header.model not in REGISTER_MODELS:
         return [], []
     registers = _Registers(history)
+    notes = [STANDALONE_NOTE] if findings and _look_standalone(registers) else []
+    if not run.faults:
+        return [], notes
     titles = []
-    notes: list[str] = []
     split_brain, split_keys = _find_split_brain(history, registers)
     if title := _make_title(run, findings, split_brain, split_keys):
         titles.append(title)
@@ -107,12 +114,26 @@ def find_titles(run: CheckedRun, findings: Sequence[Finding]) -> tuple[list[Titl
     return titles, notes
 
 
+def _look_standalone(registers: _Registers) -> bool:
+    """Whether the writes of several nodes were read on other nodes, and never found there."""
+    missed_writers = []
+    for write in registers.writes:
+        for read in registers.reads.get(write.completion.key, ()):
+            if read.completion.node == write.completion.node:
+                continue
+            if read.completion.value is not None:
+                return False
+            missed_writers.append(write.completion.node)
+    return len(missed_writers) >= STANDALONE_MISSES_MIN and len(set(missed_writers)) > 1
+
+
 def _describe_lasting_claims(run: CheckedRun) -> Iterator[str]:
     """Yield a note if several nodes still claimed to be the leader when the recovery time was over."""
     probes = () if run.servers is None else run.servers.probes
     for result in probes:
         if result.probe == ONE_LEADER and result.ending == "timed out":
-            yield f"The split brain had not ended {result.waited_s:.0f} s after the last fault: {result.problem}."
+            claims = run.plan.name_services(result.problem)
+            yield f"There was still a split brain {result.waited_s:.0f} s after the last fault: {claims}."
 
 
 def _find_loss(history: History, registers: _Registers) -> Symptom:

@@ -166,7 +166,7 @@ def _require_file(path: Path) -> None:
         neighbours = [neighbour.name for neighbour in path.parent.iterdir()]
     except OSError:
         neighbours = []
-    close = difflib.get_close_matches(path.name, neighbours, n=1)
+    close = difflib.get_close_matches(path.name, neighbours, n=1, cutoff=0.75)
     message = f"There is no file {str(path)!r}."
     if close:
         message += f" Did you mean {str(path.parent / close[0])!r}?"

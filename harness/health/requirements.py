@@ -822,11 +822,11 @@ def check_requirements(
         limit = overruns[0].limit
         if limit.kind == "set":
             return (RequirementResult(name="operations", gaps=(CoverageGap("No operation was sent.", rule="start"),)),)
-        return (
-            RequirementResult(
-                name="servers", gaps=(CoverageGap(overruns[0].detail, advise_on_limit(limit), rule="start"),)
-            ),
+        advice = (
+            "Read the servers' logs, under nodes/ in the run's directory. A server in a container must listen on"
+            f" {{host}} or 0.0.0.0, not on 127.0.0.1. Raise {limit.flag} only if the servers were still starting."
         )
+        return (RequirementResult(name="servers", gaps=(CoverageGap(overruns[0].detail, advice, rule="start"),)),)
     results = []
     for name, (needs, describe) in (*REQUIREMENTS.items(), *more):
         gaps = tuple(_with_rule(_name_services(gap, run), need) for need in needs for gap in need(run))

@@ -94,6 +94,7 @@ class Controller:
             self._set_up(cluster) as run,
             AsyncExitStack() as monitoring,
         ):
+            self.interrupts.is_starting = False
             if run is None:
                 return
             run.recorder.listeners.append(note_event)

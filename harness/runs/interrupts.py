@@ -15,6 +15,7 @@ class Interrupts:
     Attributes:
         count: How many SIGINTs and SIGTERMs arrived.
         stop: Set when the main phase is to end early.
+        is_starting: Whether the main phase is yet to begin. Until then, the first Ctrl-C cancels the run too.
         is_abandoned: Whether the run has to end immediately.
         is_cancelled: Whether its task was cancelled for that reason.
     """
@@ -22,6 +23,7 @@ class Interrupts:
     def __init__(self) -> None:
         self.count = 0
         self.stop = asyncio.Event()
+        self.is_starting = True
         self.is_abandoned = False
         self.is_cancelled = False
 
@@ -39,7 +41,7 @@ class Interrupts:
 
         def handle_signal(number: int, _frame: object) -> None:
             self.count += 1
-            if number == signal.SIGINT and self.count == 1:
+            if number == signal.SIGINT and self.count == 1 and not self.is_starting:
                 loop.call_soon_threadsafe(self.stop.set)
             elif not self.is_abandoned:
                 self.is_abandoned = True

@@ -12,7 +12,7 @@ from splitbrain.harness.faults.schedule.script import NO_SUCCESSOR
 from splitbrain.harness.health.recorded_run import CoverageRequirement, RecordedRun
 from splitbrain.harness.runs.monitors.monitor import Monitor
 from splitbrain.harness.runs.probe_loop import SILENT_S
-from splitbrain.history.op import LEADER_SEEN, Op
+from splitbrain.history.op import CLAIMS, LEADER_SEEN, Op
 from splitbrain.observations.circumstances import LEADER
 from splitbrain.observations.profile import is_guess
 from splitbrain.plan import Plan
@@ -41,10 +41,32 @@ def _need_a_failover(run: RecordedRun) -> Iterator[CoverageGap]:
     )
 
 
+def _warn_of_stale_claims(run: RecordedRun) -> Iterator[CoverageGap]:
+    """Report a replaced leader that counted as the leader again, although it was never seen to step down."""
+    if not run.plan.options.get("leader_command"):
+        return
+    replaced: set[str] = set()
+    for op in run.history.fault_events:
+        if op.f != CLAIMS or not isinstance(op.value, dict):
+            continue
+        earlier = replaced
+        replaced = set(op.value.get("replaced", ()))
+        if returned := earlier.intersection(op.value.get("nodes", ())) - replaced:
+            yield CoverageGap(
+                f"{min(returned)} claimed to be the leader for longer than its successor. If --leader-command reports"
+                " stale roles, the count of failovers is too high, and faults may have missed the leader.",
+                is_tolerated=True,
+                is_warning=True,
+            )
+            return
+
+
 class FailoverMonitor(Monitor):
     """Tells the user when the run waits for a slow failover."""
 
-    requirements: ClassVar[Mapping[str, CoverageRequirement]] = {"failover": CoverageRequirement((_need_a_failover,))}
+    requirements: ClassVar[Mapping[str, CoverageRequirement]] = {
+        "failover": CoverageRequirement((_need_a_failover, _warn_of_stale_claims))
+    }
     _notice: asyncio.TimerHandle | None = None
 
     @staticmethod

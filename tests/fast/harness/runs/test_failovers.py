@@ -1,6 +1,8 @@
 """Runs with the failover schedule wait for the failover, reach both primaries, and report what happened."""
 
+import asyncio
 import math
+import signal
 from datetime import UTC, datetime
 from unittest.mock import AsyncMock
 
@@ -8,8 +10,13 @@ import pytest
 
 from splitbrain.archive.store import Run
 from splitbrain.harness.faults.leaders import Leaders
-from splitbrain.history.op import FINAL_READS, LEADER_SEEN
+from splitbrain.harness.health.recorded_run import RecordedRun
+from splitbrain.harness.health.requirements import check_requirements
+from splitbrain.harness.runs.monitors.failovers import FailoverMonitor
+from splitbrain.history import Header, History
+from splitbrain.history.op import CLAIMS, FINAL_READS, LEADER_SEEN, NEMESIS, Op
 from splitbrain.observations.circumstances import ClusterStatus
+from splitbrain.plan import Plan
 from splitbrain.reports.counterexample import build_counterexample
 from splitbrain.reports.counterexample.logs import find_seen_leaders
 from splitbrain.reports.counterexample.sources import CounterexampleSources
@@ -67,13 +74,53 @@ def test_two_primaries_that_acknowledge_writes_are_a_split_brain(tmp_path):
     report = explain(run)
     assert (run.result.outcome, run.result.failovers, report.headline) == ("violation", 1, "Split brain")
     assert [role.state for role in report.nodes[2].roles] == ["leader", "replaced", "follower"]
-    assert not any("split brain" in note for note in run.result.notes)
+    assert not run.result.notes
+
+
+@pytest.mark.parametrize("nemesis", [[], ["partition"]])
+def test_servers_that_formed_no_cluster_get_a_note(nemesis, tmp_path):
+    data = {node: {} for node in Servers.nodes}
+
+    class Standalone(Servers):
+        def claims(self, node):
+            return True
+
+        def open_data(self, node):
+            return data[node]
+
+    result = run_servers(Standalone(), tmp_path, nemesis=nemesis, rate=200, time_limit_s=4).result
+    assert result.outcome == "violation"
+    assert "may not have formed a cluster" in result.notes[0]
+
+
+@pytest.mark.parametrize(("later_claims", "has_warning"), [(["n1"], True), (["n2"], False)])
+def test_a_leader_command_whose_stale_claim_wins_again_gets_a_warning(later_claims, has_warning):
+    values = [{"nodes": ["n1", "n2"], "replaced": ["n1"]}, {"nodes": later_claims, "replaced": []}]
+    events = [
+        Op(index=index, process=NEMESIS, type="info", f=CLAIMS, value=value) for index, value in enumerate(values)
+    ]
+    run = RecordedRun(History(Header(model="register"), events), Plan(options={"leader_command": "role"}), None)
+    [*_, failover] = check_requirements(run, list(FailoverMonitor.requirements.items()))
+    assert any("--leader-command" in gap.detail and gap.is_warning for gap in failover.gaps) == has_warning
+
+
+def test_the_first_ctrl_c_ends_the_wait_for_a_cluster_that_is_not_ready(tmp_path, monkeypatch):
+    async def wait_ready(*_arguments):
+        signal.raise_signal(signal.SIGINT)
+        await asyncio.sleep(30)
+
+    monkeypatch.setattr("tests.support.primary_backup._System.wait_ready", wait_ready)
+    with pytest.raises(KeyboardInterrupt):
+        run_servers(Servers(), tmp_path)
+    log = (tmp_path / "log.jsonl").read_text()
+    assert '"main"' not in log
+    assert '"tear down"' in log
 
 
 def test_a_split_brain_that_outlasts_the_run_gets_a_note(tmp_path):
     servers = Servers(serves_alone_s=math.inf, steps_down=False)
     note = run_servers(servers, tmp_path, rate=200, time_limit_s=4).result.notes[0]
-    assert note.startswith("The split brain had not ended")
+    assert note.startswith("There was still a split brain")
     assert note.endswith("n2 and n3 each claim to be the leader.")
 
 
