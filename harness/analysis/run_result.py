@@ -19,7 +19,7 @@ from splitbrain.harness.analysis.findings import (
 )
 from splitbrain.harness.analysis.prefix_check import find_early_violations
 from splitbrain.harness.analysis.rows import Scope
-from splitbrain.harness.analysis.titles import find_titles
+from splitbrain.harness.analysis.titles import find_titles, mention_loss
 from splitbrain.harness.analysis.without_reads import UndecidedError, find_hidden_violations
 from splitbrain.harness.health.activity import find_most_common
 from splitbrain.harness.health.exits import check_servers
@@ -82,6 +82,7 @@ def build_run_result(
         headline=results.write_run_headline(decision, recorded.faults, requirements, run.unchecked, unguaranteed),
         findings=tuple(findings),
         symptoms=tuple(explain_symptoms(checked, findings)),
+        guarantees=tuple(mention_loss(row, titles) for row in result.guarantees),
         titles=tuple(titles),
         notes=(*result.notes, *notes),
         plan=msgspec.to_builtins(plan.masked()),

@@ -23,7 +23,7 @@ from splitbrain.history import History
 from splitbrain.history.op import FINAL_READS, Op
 from splitbrain.observations.failovers import Failover, list_failovers
 from splitbrain.observations.servers import ONE_LEADER
-from splitbrain.verdicts.result import Finding, Title
+from splitbrain.verdicts.result import Finding, GuaranteeRow, Title
 from splitbrain.verdicts.verdict import AnomalyKind, Symptom, SymptomCase, flatten_verdicts
 from splitbrain.workloads.read_back import is_write_once_key
 
@@ -112,6 +112,13 @@ def find_titles(run: CheckedRun, findings: Sequence[Finding]) -> tuple[list[Titl
             count = LOST_WRITES.describe_count(len(loss.cases), loss.out_of)
             notes.append(f"At least {count}. To make that a violation, add durability to --check.")
     return titles, notes
+
+
+def mention_loss(row: GuaranteeRow, titles: Sequence[Title]) -> GuaranteeRow:
+    """Add to the row of durability that writes were lost, if a title says so. Durability was then not checked."""
+    if row.guarantee == "durability" and any(title.symptom.kind == LOST_WRITES for title in titles):
+        return replace(row, detail=f"{row.detail} The other checks found lost writes.")
+    return row
 
 
 def _look_standalone(registers: _Registers) -> bool:

@@ -37,6 +37,7 @@ def with_service_names(counterexample: Counterexample) -> Counterexample:
         explanation=rename(counterexample.explanation),
         forced_kills=tuple(map(rename, counterexample.forced_kills)),
         disturbed=tuple(map(rename, counterexample.disturbed)),
+        tried=tuple(map(rename, counterexample.tried)),
         groups=tuple(map(rename_group, counterexample.groups)),
         guarantees=tuple(replace(row, detail=rename(row.detail)) for row in counterexample.guarantees),
     )

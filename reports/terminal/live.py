@@ -36,7 +36,6 @@ from splitbrain.plan.plan import name_system
 from splitbrain.reports.terminal.console import make_console
 from splitbrain.reports.text import (
     LABEL_LIMIT,
-    NAME_LIMIT,
     NOTE_LIMIT,
     PARAGRAPH_LIMIT,
     TEXT_LIMIT,
@@ -265,7 +264,7 @@ class LivePanel:
             kind = sanitize(kind, WORD_LIMIT)
             nodes = tuple(map(str, value.get("nodes") or ()))
             where = value.get("detail") or " ".join(nodes)
-            text = f"{kind} {sanitize(name_services(str(where), self._services), NAME_LIMIT)}".strip()
+            text = f"{kind} {sanitize(name_services(str(where), self._services), TITLE_LIMIT)}".strip()
             window = _TrackedFault(text=text, kind=kind, nodes=nodes, start_ns=op.time or 0)
             self.faults = self.faults | {fault_id: text}
             self._windows = self._windows | {fault_id: window}

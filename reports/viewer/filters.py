@@ -22,7 +22,7 @@ from splitbrain.reports.viewer.loaded import LoadedRun
 
 Mask = NDArray[np.bool_]
 FIELDS: Final = ("p", "k", "n", "f", "s", "v", "err", "t", "lat", "during", "i", "is", "anomaly", "with")
-OUTCOMES: Final = (("ok", "succeeded"), ("fail", "failed"), ("info", "unknown"))
+OUTCOMES: Final = (("ok", "succeeded"), ("fail", "failed"), ("info", "indeterminate"))
 """The two words for each status code."""
 _UNITS_NS: Final = {"us": 1e3, "µs": 1e3, "ms": 1e6, "s": 1e9}
 _NUMBER: Final = r"\d+\.?\d*|\.\d+"

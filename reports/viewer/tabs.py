@@ -262,7 +262,7 @@ def list_operations(run: LoadedRun) -> Tab:
         total=len(run.operations),
         make_item=lambda row: _make_operation_item(run, row),
         select=lambda text: np.flatnonzero(select_operations(run, text)),
-        heading=f"{'time':>7}  {'who':<4} {'key':<6} {'operation':<26} {'outcome':<9} {'by':<3} {'latency':>8}",
+        heading=f"{'time':>7}  {'who':<4} {'key':<6} {'operation':<26} {'outcome':<13} {'by':<3} {'latency':>8}",
         empty=run.history_error or "The history has no operations.",
     )
 
@@ -277,7 +277,7 @@ def _make_operation_item(run: LoadedRun, row: int) -> Item:
     took = format_duration(took_ns) if took_ns >= 0 else ""
     text = (
         f"{_format_time(call.start_ns)}  {call.client:<4} {set_cell_size(key, 6)} {set_cell_size(what, 26)}"
-        f" {outcome:<9} {call.node:<3} {took:>8}"
+        f" {outcome:<13} {call.node:<3} {took:>8}"
     )
     style = BAD if row in run.example_of else _OUTCOME_STYLES[status]
     details = list(_describe_operation(run, call))

@@ -23,7 +23,7 @@ SHORTEST_NS: Final = 100_000
 CELLS: Final = (
     ("─", "blue", "succeeded"),
     ("×", "magenta", "failed"),
-    ("?", "yellow", "unknown"),
+    ("?", "yellow", "indeterminate"),
     ("!", "bold red", "anomaly"),
     ("█", "bold", "selected"),
 )

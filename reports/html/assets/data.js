@@ -12,7 +12,7 @@ const byId = (id) => document.getElementById(id);
 const OK = 0;
 const FAIL = 1;
 const INFO = 2;
-const OUTCOMES = ["succeeded", "failed", "unknown", "unknown"];
+const OUTCOMES = ["succeeded", "failed", "indeterminate", "indeterminate"];
 const SHORT = ["ok", "fail", "info", "info"];
 const MEANING = [
   "It happened, once, between its start and its end.",

@@ -33,7 +33,10 @@ function startTimeline(model) {
   byId("no-script").hidden = true;
   byId("viewer").hidden = false;
   state.actions.applyFilter();
-  new ResizeObserver(() => state.actions.layout()).observe(byId("plots"));
+  new ResizeObserver(() => {
+    state.actions.layout();
+    paint(state); // a resized canvas is black, and the next frame would come too late
+  }).observe(byId("plots"));
   return state;
 }
 
@@ -401,6 +404,9 @@ function showLegend(state, counts) {
   if (roles.some((role) => role.state === "replaced")) addLabel("replaced", "acts as leader, but was replaced");
   if (roles.some((role) => role.state !== "follower" && role.is_time_ambiguous)) {
     entries.push(el("span", {}, "~ its start or end is ambiguous because of clock skew"));
+  }
+  if (model.nodes.some((node) => node.marks?.some((mark) => mark.form === "deleted"))) {
+    entries.push(el("span", {}, "−N: log entries rolled back"));
   }
   byId("legend").replaceChildren(...entries);
 }

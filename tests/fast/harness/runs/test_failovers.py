@@ -131,6 +131,7 @@ def test_each_guarantee_shows_the_writes_that_a_failover_discards(check, tmp_pat
     lost = [key for key in servers.discarded if key.startswith("w")]
     group = explain(run).groups[0]
     assert (run.result.outcome, group.headline, group.count) == ("violation", "Lost writes", len(lost))
+    assert run.result.guarantees[-1].detail.endswith("found lost writes.")
 
 
 def test_a_loss_that_violates_no_checked_guarantee_is_a_note(tmp_path):

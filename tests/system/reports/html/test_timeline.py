@@ -198,7 +198,17 @@ def test_filters_keep_the_matching_operations(opened, run_of_6000) -> None:
 
 def test_the_viewer_in_the_terminal_filters_as_the_html_report_does(opened, run_of_6000) -> None:
     run = load_run(run_of_6000[0].parent)
-    more = ["anomaly:1", "anomaly:outage|1", "v:17", "lat:<2ms t:..3", "s:unknown", "p12", "k:", "i:0", "k:k17 with:0"]
+    more = [
+        "anomaly:1",
+        "anomaly:outage|1",
+        "v:17",
+        "lat:<2ms t:..3",
+        "s:indeterminate",
+        "p12",
+        "k:",
+        "i:0",
+        "k:k17 with:0",
+    ]
     for text in [*FILTERS, *more]:
         assert select_operations(run, text).sum() == opened.kept(text), text
 
