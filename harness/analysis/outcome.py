@@ -142,7 +142,7 @@ def decide_for_search(result: Result) -> ExplainedOutcome:
     """Like `Result.for_campaigns`, for one of the many runs that search for a violation.
 
     Such a run injects faults as fast as it can, and has one of several workloads. So it is valid even if its
-    cluster was mostly unavailable, or if it leaves some guarantees or refused faults to other runs.
+    cluster was mostly unavailable, if it left a guarantee untested, or if a fault type was always refused.
     """
     has_evidence = all(gap.is_tolerated or gap.rule in (MOSTLY_UNAVAILABLE, ALWAYS_REFUSED) for gap in result.gaps)
     checked = {row.outcome for row in result.guarantees if row.checker and not row.advice}

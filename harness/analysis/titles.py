@@ -115,7 +115,7 @@ def find_titles(run: CheckedRun, findings: Sequence[Finding]) -> tuple[list[Titl
 
 
 def mention_loss(row: GuaranteeRow, titles: Sequence[Title]) -> GuaranteeRow:
-    """Add to the row of durability that writes were lost, if a title says so. Durability was then not checked."""
+    """Mention lost writes in the durability row. That title exists only if durability was not checked."""
     if row.guarantee == "durability" and any(title.symptom.kind == LOST_WRITES for title in titles):
         return replace(row, detail=f"{row.detail} The other checks found lost writes.")
     return row

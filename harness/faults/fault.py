@@ -67,7 +67,7 @@ class NotNow(Exception):  # noqa: N818 (it is a result, not an error)
 
 
 class FaultRefused(NotNow):
-    """The system was asked to perform the fault, such as a switchover, and did not."""
+    """The system refused a fault that it performs itself, such as a switchover, or the check before it failed."""
 
 
 class Fault(Protocol):

@@ -53,8 +53,8 @@ SAMPLED: Final = (
     Condition("a plan without `scenarios`", lambda run: not run.plan.scenarios),
     Condition("a plan without `failovers`", lambda run: not run.plan.failovers),
 )
-FAILOVERS_POSSIBLE: Final = Condition(
-    f"replicas with a leader; a partition, pause or kill; and {SCENARIO_S:g} s for each fault type",
+SUITS_FAILOVER_SCHEDULE: Final = Condition(
+    f"replicas with a leader; a partition, pause or kill; and a --time-limit of {SCENARIO_S:g} s per fault type",
     lambda run: not run.plan.failovers or suits_failover_schedule(run.plan),
 )
 TARGETED: Final = Condition("a --target other than none", lambda run: run.plan.target != "none")
@@ -63,7 +63,7 @@ GENERATED: Final = Condition("a plan without a list of `operations`", lambda run
 CONDITIONS: Final[dict[str, Sequence[Condition]]] = {
     "nemesis": [UNLISTED],
     "scenarios": [UNLISTED, Condition("the fault types of each scenario in `nemesis`", _has_kinds_of_scenarios)],
-    "failovers": [UNLISTED, FAILOVERS_POSSIBLE],
+    "failovers": [UNLISTED, SUITS_FAILOVER_SCHEDULE],
     "target": [*SAMPLED, Condition("a fault without a fixed target", _has_targeted_faults)],
     "partition": [*SAMPLED, TARGETED, Condition("a partition in --nemesis", _has_partitions)],
     "interval_s": [*SAMPLED, TARGETED],

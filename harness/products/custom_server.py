@@ -78,8 +78,7 @@ INIT_LINES: Final = 5
 NOT_FOUND: Final = re.compile(r"^\S*sh: .*: (?:command )?not found$", re.MULTILINE)
 """A shell's message about a missing program. In a pipeline, the exit status does not show that."""
 STARTS_SERVERS: Final = Condition("--server or --image", lambda run: not environment_traits(run.plan.on).attaches)
-NO_OUTPUT: Final = "no output, exit status"
-BLANK_OUTPUTS: Final = (f"{NO_OUTPUT} 0", '""', "null")
+BLANK_OUTPUTS: Final = ("", '""', "null")
 """What a correct leader command may give while there is no leader."""
 ONLY_LEADER_ANSWERS: Final = Option("only_leader_answers", False, "whether only the leader serves clients")
 
@@ -404,7 +403,7 @@ class CustomServer(System):
         command = fill_in(self.settings["init_command"], cluster.nodes[0], cluster)
         timeout_s = self._extend_timeout(INIT_COMMAND_TIMEOUT_S)
         container = self._find_container(cluster.nodes[0])
-        succeeded, output = await _run("--init-command", command, timeout_s, container, lines=INIT_LINES)
+        succeeded, output, _ = await _run("--init-command", command, timeout_s, container, lines=INIT_LINES)
         if not succeeded:
             raise SetupError(f"--init-command failed: {output}")
 
@@ -491,7 +490,7 @@ class CustomServer(System):
             return f"no node reports being the leader (for a leaderless system, use --leader-command {NO_LEADER})"
         if failures := [result.output for result in results if not result.succeeded]:
             return f"--leader-command failed: {failures[0]}"
-        outputs = [result.output for result in results if result.output not in BLANK_OUTPUTS]
+        outputs = [result.output for result in results if not result.is_blank]
         if not outputs:
             return "--leader-command prints no leader"
         self._is_leader_output_unusable = True  # for `wait_ready`
@@ -514,7 +513,7 @@ class CustomServer(System):
         if self.settings["ready_command"]:
             command = fill_in(self.settings["ready_command"], node, members)
             timeout_s = READY_COMMAND_TIMEOUT_S if members.formed else self._extend_timeout(READY_COMMAND_TIMEOUT_S)
-            is_ready, output = await _run("--ready-command", command, timeout_s, self._find_container(node))
+            is_ready, output, _ = await _run("--ready-command", command, timeout_s, self._find_container(node))
             return "" if is_ready else f"--ready-command failed: {output}"
         if await is_listening(node.host, node.ports["client"]):
             return ""
@@ -569,6 +568,7 @@ def list_names(members: Members, aliases: Mapping[str, Sequence[str]]) -> dict[s
 class _ShellResult(NamedTuple):
     succeeded: bool
     output: str
+    is_blank: bool = False
 
 
 async def _run(
@@ -600,7 +600,8 @@ async def _run(
         if excerpt:
             problem += f": {excerpt}"
         return _ShellResult(succeeded=False, output=problem)
-    return _ShellResult(succeeded=status == 0, output=excerpt or f"{NO_OUTPUT} {status}")
+    description = excerpt or f"no output, exit status {status}"
+    return _ShellResult(succeeded=status == 0, output=description, is_blank=excerpt in BLANK_OUTPUTS)
 
 
 async def _run_in_group(argv: Sequence[str], timeout_s: float) -> subprocess.CompletedProcess[bytes]:

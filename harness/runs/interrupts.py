@@ -1,4 +1,4 @@
-"""The first Ctrl-C ends the main phase. The second one, or SIGTERM, cancels the run, but not its teardown."""
+"""The first Ctrl-C ends the main phase or cancels the set-up. A second, or SIGTERM, cancels all but the teardown."""
 
 from __future__ import annotations
 

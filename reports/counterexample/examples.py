@@ -251,6 +251,7 @@ def example_from_anomaly(operations: Operations, anomaly: Anomaly, kind: Anomaly
     decisive = read_call(operations, decisive_row)
     others = [read_call(operations, row) for row in rows if row != decisive_row]
     if anomaly.name in ("duplicate-element", "duplicate-elements"):
+        # If the certificate names no element, the first other operation is the one that appended it.
         appended = others[0].argument if others else None
         decisive = msgspec.structs.replace(decisive, duplicate=anomaly.certificate.get("element", appended))
 

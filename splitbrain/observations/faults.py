@@ -30,7 +30,7 @@ from splitbrain.verdicts.fault_facts import NO_KINDS, FaultFacts, find_facts
 NOT_DONE: Final = frozenset({"no-target", "nothing-to-cut", "unknown-fault"})
 """The error codes with which the nemesis reports that it didn't attempt a fault."""
 REFUSED: Final = "refused"
-"""The error code of a fault that the system was asked to perform, and did not."""
+"""The error code of a fault that the system refused to perform, or whose precondition failed."""
 BRIEF_NS: Final = 10_000_000
 """A fault that ends sooner, and leaves nothing behind, resembles the usual jitter of a network or a scheduler."""
 NOTHING_TO_HEAL: Final = "nothing-to-heal"

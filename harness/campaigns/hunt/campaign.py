@@ -507,9 +507,7 @@ class Hunt(Campaign):
         not_tested = self.swarm.space.list_not_tested()
         if self._untested_kinds:
             not_tested.insert(0, f"the requested {join_words(sorted(self._untested_kinds))} faults")
-        # Like a guarantee that no run tested, a fault that was always refused makes the hunt untested.
-        for kind in sorted(self._untested_kinds & self._refusals.keys()):
-            self._missing = {**self._missing, kind: f"No {kind} succeeded ({self._refusals[kind]})."}
+        untested = self._find_untested()
         self.report = HuntReport(
             title=f"{system} on {plan.on}",
             server=server,
@@ -534,8 +532,8 @@ class Hunt(Campaign):
             faults_noun=self.swarm.space.faults_noun,
             limitations=tuple(self.swarm.describe_undetectable_bugs()),
             not_tested=tuple(not_tested),
-            untested=tuple(self._missing),
-            common_gaps=(*(self._common_gaps or {}).values(), *dict.fromkeys(self._missing.values())),
+            untested=tuple(untested),
+            common_gaps=(*(self._common_gaps or {}).values(), *dict.fromkeys(untested.values())),
             warnings=tuple(self._warnings.values()),
             problems=tuple(sorted(self._problems.values(), key=lambda problem: problem.outcome != NOT_RECOVERED)),
             repeated=self._repeated,
@@ -569,12 +567,19 @@ class Hunt(Campaign):
             return f"It stopped {left_s:.0f} s before its time limit, because there was no time for another run."
         return ""
 
+    def _find_untested(self) -> dict[str, str]:
+        """Return a sentence for each guarantee that no run tested, and each requested fault that was always refused."""
+        untested = dict(self._missing)
+        for kind in sorted(self._untested_kinds & self._refusals.keys()):
+            untested[kind] = f"No {kind} succeeded ({self._refusals[kind]})."
+        return untested
+
     def _decide_outcome(self, total: RunTally) -> Literal["valid", "violation", "untested", "harness"]:
         if self.findings:
             return "violation"
         if any(total.outcomes[outcome] for outcome in FAILED):
             return "harness"
-        if self._outcomes[NOT_RECOVERED] or self._missing:
+        if self._outcomes[NOT_RECOVERED] or self._find_untested():
             return "untested"
         if not self._faults and self._sampled.keys() - {NO_FAULTS}:  # a run may be valid if it ends before its faults
             return "untested"

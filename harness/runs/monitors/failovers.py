@@ -53,7 +53,7 @@ def _warn_of_stale_claims(run: RecordedRun) -> Iterator[CoverageGap]:
         replaced = set(op.value.get("replaced", ()))
         if returned := earlier.intersection(op.value.get("nodes", ())) - replaced:
             yield CoverageGap(
-                f"{min(returned)} claimed to be the leader for longer than its successor. If --leader-command reports"
+                f"{min(returned)} still claimed to lead after its successor no longer did. If --leader-command reports"
                 " stale roles, the count of failovers is too high, and faults may have missed the leader.",
                 is_tolerated=True,
                 is_warning=True,

@@ -68,7 +68,7 @@ def test_a_cluster_that_already_runs_gets_its_table_once_at_its_own_port(monkeyp
     ("is_synchronous", "role", "is_ready"),
     [(False, "replica", True), (True, "replica", False), (True, "sync_standby", True)],
 )
-def test_patroni_is_ready_once_it_suits_failover_schedule(
+def test_patroni_is_ready_once_it_can_fail_over(
     is_synchronous: bool, role: str, is_ready: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     answers = {

@@ -32,6 +32,7 @@ from splitbrain.reports.counterexample.logs import (
 )
 from splitbrain.reports.counterexample.nodes import build_node_rows
 from splitbrain.reports.counterexample.picture import draw_counterexample
+from splitbrain.reports.counterexample.services import with_service_names
 from splitbrain.reports.counterexample.sources import LogEvent
 from splitbrain.reports.counterexample.structure import AnomalyGroup, LogLine, NodeRow, Why
 from splitbrain.reports.html import timeline_data
@@ -463,6 +464,12 @@ def test_a_counterexample_names_the_shard_of_a_new_leader() -> None:
 def test_a_counterexample_names_no_leader_whose_guess_was_retracted() -> None:
     seen = [sighting(20, "n1", "traffic"), sighting(300, "n2", "traffic"), sighting(400, None, "turns")]
     assert counterexample_steps(record(MISSED), events=find_seen_leaders(seen)) == [WRITE, READ]
+
+
+def test_experiments_name_services() -> None:
+    nodes = (NodeRow(node="n2", service="db"),)
+    counterexample = msgspec.structs.replace(build(record(MISSED)), nodes=nodes, tried=("It needs a kill of n2.",))
+    assert with_service_names(counterexample).tried == ("It needs a kill of db.",)
 
 
 def test_a_fault_behind_the_application_is_reported_with_service_names() -> None:

@@ -46,7 +46,7 @@ class SlowSystem(LeaderFollower):
 @pytest.mark.parametrize(
     ("slow_start", "lifecycle", "options", "outcome", "words"),
     [
-        (1, Lifecycle(), {}, "untested", "Raise --start-limit"),
+        (1, Lifecycle(), {}, "untested", "not on 127.0.0.1. Raise --start-limit"),
         (1, Lifecycle(start_s=20, are_estimates=True), {}, "untested", "Raise --start-limit"),
         (1, Lifecycle(start_s=20), {}, "violation", "The limit for a start is 20 s."),
         (1, Lifecycle(are_estimates=True), {"start_limit": 20}, "violation", "The limit for a start is 20 s."),
