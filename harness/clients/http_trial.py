@@ -355,7 +355,7 @@ class Trial:
             if loop.time() >= deadline_s:
                 raise SetupError(
                     f"{self._catch_up_s:g} s after {self._name(after)}, {self._name('read')} returned"
-                    f" {value!r:.{QUOTE_MAX}}, not {expected!r}. There was no fault yet, so check the field after `->`,"
+                    f" {value!r:.{QUOTE_MAX}}, not {expected!r}. There was no fault yet, so check any field after `->`,"
                     f" and that both requests mean the same object (docs/reference/http.md): {read.http_exchange}"
                 )
             await asyncio.sleep(POLL_S)

@@ -134,6 +134,8 @@ def fill_in_options(selection: Selection) -> dict[str, Setting]:
             settings[name] = _check_option(known[name], value)
         elif not find_environments_with(name):  # `reject_unused` decides on those of other environments
             advice = f" {MOVE_FIELD}" if name in Plan.__struct_fields__ else suggest_name(name, known)
+            if f"{name}_s" in Plan.__struct_fields__:
+                advice = f" Did you mean '{name}_s'? {MOVE_FIELD}"
             raise PlanError(f"The plan's option {name!r} is unknown.{advice}")
     return settings
 

@@ -78,6 +78,7 @@ INIT_LINES: Final = 5
 NOT_FOUND: Final = re.compile(r"^\S*sh: .*: (?:command )?not found$", re.MULTILINE)
 """A shell's message about a missing program. In a pipeline, the exit status does not show that."""
 STARTS_SERVERS: Final = Condition("--server or --image", lambda run: not environment_traits(run.plan.on).attaches)
+LOOPBACK_URL: Final = re.compile(r"[\w+]+://([^/@]*@)?(localhost|127\.0\.0\.1)(:\d+)?(/|$)")
 BLANK_OUTPUTS: Final = ("", '""', "null")
 """What a correct leader command may give while there is no leader."""
 ONLY_LEADER_ANSWERS: Final = Option("only_leader_answers", False, "whether only the leader serves clients")
@@ -234,6 +235,8 @@ class CustomServer(System):
             raise PlanError("--server-args is for the command of an --image. With --server, write the arguments there.")
         if needs_image and not settings.get("image"):
             raise PlanError("Specify the image that your server runs in: --image IMAGE, such as python:3.12.")
+        if needs_image and LOOPBACK_URL.match(str(settings.get("client"))):
+            raise PlanError("--client names this machine, but the servers run in containers. Use {host} in its URL.")
 
         system = self._with_settings(settings)
         if not environment.attaches:
@@ -517,7 +520,10 @@ class CustomServer(System):
             return "" if is_ready else f"--ready-command failed: {output}"
         if await is_listening(node.host, node.ports["client"]):
             return ""
-        return f"nothing listens at {format_address(node.host, node.ports['client'])}"
+        reason = f"nothing listens at {format_address(node.host, node.ports['client'])}"
+        if isinstance(node, HasContainer) and not members.formed and node.name == members.nodes[0].name:
+            reason += " (the server must listen on {host}, not on 127.0.0.1)"
+        return reason
 
 
 def _join_start(settings: Mapping[str, Any]) -> str:

@@ -259,6 +259,8 @@ class StepBuilder:
         text = describe_fault_start(fault, has_shards=has_shards)
         if self.verifies_faults and not fault.proven:
             text = _extend_first_sentence(text, " (unverified)")
+        elif fault.sides and self._ends_during_injection(fault):
+            text = _extend_first_sentence(text, " (confirmed only after these steps)")
         return _DraftStep(
             time_ns=self._place_fault_ns(fault),
             form="fault",
@@ -268,6 +270,11 @@ class StepBuilder:
             stop_ns=fault.stop_ns,
             fault=fault.fault,
         )
+
+    def _ends_during_injection(self, fault: FaultEvidence) -> bool:
+        """Whether the example's last operation completed while a fault may not yet have been in effect."""
+        last_ns = max((call.response_ns for call in self.example.calls), default=0)
+        return fault.start_ns < last_ns < self.injected_ns.get(fault.fault, 0)
 
     def _place_fault_ns(self, fault: FaultEvidence) -> int:
         """Return when a fault begins in the counterexample.

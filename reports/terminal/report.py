@@ -507,7 +507,8 @@ class _ReportWriter:
         path = _quote_run_directory(self._run)
         if result.outcome != "valid":
             yield self._format_reproduce_command(self._run)
-        if result.outcome == "violation" and not self._run.is_shrunk:
+        has_started = all(gap.rule != "start" for gap in result.gaps)
+        if result.outcome == "violation" and has_started and not self._run.is_shrunk:
             yield _format_command("next", add_to_command(f"splitbrain shrink {path}"))
         if failover := self._find_untried_failover():
             system = shlex.quote(sanitize(str(result.plan["system"]), limit=100))

@@ -127,11 +127,17 @@ def test_a_run_of_the_plan_for_a_service_soon_kills_its_database(monkeypatch: py
     assert "kill-all" in plan.scenarios[:2]
 
 
-@pytest.mark.parametrize("line", ['check = ["durability"]', "rate = 5"])
+@pytest.mark.parametrize("line", ['check = ["durability"]', "rate = 5", "time_limit = 5"])
 def test_a_field_at_the_end_of_the_plan_gets_a_hint_where_it_belongs(line: str) -> None:
     PLAN.write_text(f"[options]\n{line}\n")
     with pytest.raises(PlanError, match=r"move its line above \[options\]"):
         prepare_test(read_fields(PLAN))
+
+
+@pytest.mark.parametrize("url", ["redis://localhost:6379", "postgresql://app@127.0.0.1/shop"])
+def test_a_loopback_url_is_rejected_for_an_image(url: str) -> None:
+    with pytest.raises(PlanError, match=r"Use \{host\}"):
+        prepare_test({"options": {"image": "my-server", "client": url}})
 
 
 def test_the_example_service_gets_the_roles_of_its_own_plan() -> None:

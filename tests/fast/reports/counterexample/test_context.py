@@ -466,6 +466,14 @@ def test_a_counterexample_names_no_leader_whose_guess_was_retracted() -> None:
     assert counterexample_steps(record(MISSED), events=find_seen_leaders(seen)) == [WRITE, READ]
 
 
+@pytest.mark.parametrize(("injected_ms", "is_qualified"), [(60, False), (1000, True)])
+def test_a_partition_that_was_still_being_injected_says_so(injected_ms: int, is_qualified: bool, monkeypatch) -> None:
+    partition = isolate("n1", 50, 2000)
+    injections_ns = {partition.fault: injected_ms * MS}
+    monkeypatch.setattr("splitbrain.reports.counterexample.violation.find_injections_ns", lambda _events: injections_ns)
+    assert ("confirmed only after" in counterexample_steps(record(MISSED), [partition])[0]) == is_qualified
+
+
 def test_experiments_name_services() -> None:
     nodes = (NodeRow(node="n2", service="db"),)
     counterexample = msgspec.structs.replace(build(record(MISSED)), nodes=nodes, tried=("It needs a kill of n2.",))
