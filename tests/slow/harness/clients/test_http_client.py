@@ -234,7 +234,7 @@ def test_one_error_in_the_trial_does_not_rule_null_out(store: Store, monkeypatch
         ({"http_absent": "410"}, r"`GET /{key}` \(http_read in a plan\).*--http-absent"),
         ({"http_mismatch": "409"}, "--http-mismatch"),
         ({"http_read": "GET /{key}"}, "not a number or a string"),
-        ({"http_read": "GET /{key} -> data"}, "check the field"),
+        ({"http_read": "GET /{key} -> data"}, "check any field"),
         ({"http_read": "GET /other-{key} -> value"}, "the same object"),
         ({"http_cas": "PUT /{key} {value}\nIf-Match: {old}"}, "succeeded although"),
         ({"http_delete": "DELETE /other-{key}"}, "for a key that exists"),
