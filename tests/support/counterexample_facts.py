@@ -176,6 +176,11 @@ class CounterexampleOracle:
         if (" (unverified)" in text) == evidence["proven"]:
             return False
         text = text.replace(" (unverified)", "")
+        if " (confirmed only after these steps)" in text:
+            operations = [step for step in self.counterexample["moments"] if step["form"] == "operation"]
+            if operations[-1]["time_ns"] >= completion["time"]:
+                return False
+            text = text.replace(" (confirmed only after these steps)", "")
         if duration := re.search(r", for (?P<number>[\d.]+) (?P<unit>µs|ms|s)\.$", text):
             stop, _ = self._find_fault_events(moment["fault"], "stop-")
             actual_ns = stop["time"] - moment["time_ns"]
