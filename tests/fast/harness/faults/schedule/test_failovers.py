@@ -83,11 +83,11 @@ def test_a_plan_that_the_schedule_does_not_suit_cannot_ask_for_it(misfit):
         reject_unused([(Spec(fields | misfit), prepare_test(fields | misfit))])
 
 
-@pytest.mark.parametrize("elects", [True, False])
-def test_a_system_that_needs_its_majority_loses_one_node_at_a_time(elects):
+@pytest.mark.parametrize(("elects", "targets"), [(True, {"leader", "one"}), (False, {"leader", "one", "voter"})])
+def test_a_system_that_needs_its_majority_loses_one_node_at_a_time(elects, targets):
     plan = Plan(nemesis=("partition", "kill", "pause", "power"), time_limit_s=300)
     faults = sample(plan, may_lose_majority=False, elects=elects)
-    assert {fault.target for fault in faults} <= {"leader", "one", "voter"}
+    assert {fault.target for fault in faults} <= targets
     assert len({fault.scenario for fault in faults}) == len(faults)
 
 
