@@ -33,6 +33,7 @@ from splitbrain.harness.faults.schedule.scenarios import (
     repeat_shuffled,
 )
 from splitbrain.harness.faults.schedule.script import BLOCKED_LEADER_S
+from splitbrain.harness.faults.shapes import FROM_COORDINATORS
 from splitbrain.harness.faults.targets import ALL_COORDINATORS, ONE_APPLICATION, ONE_COORDINATOR, VOTER
 from splitbrain.interfaces.lifecycle import Lifecycle
 from splitbrain.observations.profile import GUESS_S
@@ -85,6 +86,13 @@ class Skew(NamedTuple):
     target: str = ""
     sign: int = 0
     comes_first: bool = False
+
+    def is_wasted_on(self, fault: PlannedFault) -> bool:
+        """Whether this is a jump that cannot break a lease, because the fault does not cut the leader off.
+
+        A leader that can still send renews the lease after the jump. One that can receive learns of its successor.
+        """
+        return bool(self.sign) and not self.comes_first and fault.partition not in ("auto", FROM_COORDINATORS)
 
 
 LEADER_BACK: Final = Skew("leader", -1)
@@ -181,9 +189,12 @@ class _Sampler:
             *(skew for role, more in GROUP_SKEWS.items() if self._plan.fault_targets(role) for skew in more),
         ]
         skews = repeat_shuffled(self._random.sample(choices, len(choices)), self._random)
+        skew = next(skews)
         for name, faults in self._sample_variations():
             offset_s = sample_log_uniform(self._random, SKEW_ELECTIONS) * self._lifecycle.elect_s
-            yield SampledScenario(name, self._add_skew(faults, next(skews), offset_s))
+            yield SampledScenario(name, self._add_skew(faults, skew, offset_s))
+            if not skew.is_wasted_on(faults[-1]):  # otherwise the next variation repeats it
+                skew = next(skews)
             if others:
                 yield self._sample_other(next(later))
 

@@ -1,5 +1,7 @@
 """Which plans get the failover schedule, and what it contains."""
 
+from itertools import pairwise
+
 import msgspec
 import pytest
 
@@ -73,6 +75,18 @@ def test_the_first_scenarios_have_every_fault_type_and_no_other_comes(nodes, kin
 def test_clocks_are_skewed_in_both_directions_on_both_sides():
     skews = {(fault.target, fault.offset_ms > 0) for fault in sample(Plan(**JOB)) if fault.offset_ms}
     assert len(skews) == 4
+
+
+@pytest.mark.parametrize("nodes", [3, 5])
+def test_the_followers_clocks_soon_jump_forward_while_the_leader_is_cut_off(nodes):
+    for seed in range(200):
+        faults = sample_failovers(Plan(nodes=nodes, **JOB), Lifecycle(), Streams(seed).stream("s"), keeps_data=True)
+        numbers = [
+            int(jump.scenario.partition("#")[2])
+            for partition, jump in pairwise(faults)
+            if jump.target == "followers" and jump.offset_ms > 0 and partition.partition == "auto"
+        ]
+        assert numbers[0] <= 10, seed
 
 
 @pytest.mark.parametrize("misfit", [{"nodes": 1}, {"nemesis": ["clock-skew"]}, {"time_limit_s": 2}])
