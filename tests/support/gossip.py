@@ -120,7 +120,6 @@ HARD = World(
     offset_ms=1000,
     recovery_crashes=0.3,
     entropy="seeded",
-    state_steps=100,
 )
 WORLDS = {"usual": World(entropy="seeded"), "hard": HARD, "pct": World(entropy="seeded", scheduler="pct")}
 

@@ -27,8 +27,7 @@ import signal
 import sys
 import threading
 import weakref
-import zlib
-from collections.abc import AsyncGenerator, Awaitable, Callable, Generator, Mapping
+from collections.abc import AsyncGenerator, Awaitable, Callable, Generator
 from contextvars import Context
 from typing import Any, Final, TypeVar, TypeVarTuple
 
@@ -80,7 +79,6 @@ class BaseLoop(RejectingLoop):
         trace: A digest of all events.
         recording: The list of events; None unless it was requested.
         kernel_context: The context of callbacks that belong to no process.
-        exposed: By node name, a function that returns the server's exposed state.
     """
 
     def __init__(self, streams: Streams, world: World | None = None, recording: Recording | None = None) -> None:
@@ -91,14 +89,12 @@ class BaseLoop(RejectingLoop):
         self.kernel_context = Context()
         self.virtual_ns = 0
         self.steps = 0
-        self.exposed: dict[str, Callable[[], Mapping[str, Any]]] = {}
         self._ready = make_ready_queue(self.world, streams.stream("callbacks"))
         self._timers = Timers()
         self._count_cancellation = self._timers.count_cancellation  # bound once, since every timer keeps it
         self._held: dict[Process, list[ReadyHandle]] = {}  # the callbacks that wait until their process is free
         self._sequence = 0
         self._steps_to_collection = COLLECT_CALLBACKS
-        self._steps_to_state = self.world.state_steps
         self._thread: int | None = None
         self._stopping = False
         self.closed = False
@@ -318,7 +314,7 @@ class BaseLoop(RejectingLoop):
         return f"At {self.virtual_ns / 1e9:.6f} s nothing is ready and no timer is set: {waiting} would wait forever."
 
     def _housekeep(self, steps: int) -> None:
-        """Count `steps` more callbacks, and do what is due: hash the trace, collect garbage, sample the states."""
+        """Count `steps` more callbacks, and do what is due: hash the trace, and collect garbage."""
         self.steps += steps
         if len(self.trace.numbers) > FOLD_NUMBERS:
             self.trace.fold()
@@ -326,17 +322,6 @@ class BaseLoop(RejectingLoop):
         if self._steps_to_collection <= 0:
             self._steps_to_collection = COLLECT_CALLBACKS
             gc.collect()
-        if self.exposed and self.world.state_steps:
-            self._steps_to_state -= steps
-            if self._steps_to_state <= 0:
-                self._steps_to_state = self.world.state_steps
-                self._trace_states()
-
-    def _trace_states(self) -> None:
-        """Add every node's exposed state to the digest."""
-        for name in sorted(self.exposed):
-            state = repr(sorted(self.exposed[name]().items()))
-            self.trace.add(zlib.crc32(name.encode()), zlib.crc32(state.encode()))
 
     def run_until_complete(self, future: Generator[Any, None, Any] | Awaitable[Any]) -> Any:
         """Run until the future is done, and return its result or raise its error.

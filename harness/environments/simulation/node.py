@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable, Collection, Mapping
+from collections.abc import Awaitable, Callable, Collection
 from contextvars import copy_context
 from typing import Any, Final
 
@@ -332,7 +332,6 @@ class SimNode:
         """Kill the process, but keep its tasks until the run ends: dropping them would run their `finally` blocks."""
         self.loop.end(incarnation.process, quietly)
         incarnation.pending_crash = None
-        self.loop.exposed.pop(self.name, None)
         self.frozen = False
         tasks = (task for task in asyncio.all_tasks(self.loop) if isinstance(task, SimTask))
         incarnation.dead_tasks = [task for task in tasks if task.process is incarnation.process]
@@ -409,11 +408,6 @@ class SimMachine:
         self.wall_ns: Callable[[], int] = node.clock.wall_ns
         self._node = node
         self._process = process
-
-    def expose(self, state: Callable[[], Mapping[str, Any]]) -> None:
-        """Register a function that returns the server's state (role, generation, ...), which the digest covers."""
-        if self._process.state != "dead":
-            self._node.loop.exposed[self.name] = state
 
     def log(self, message: str) -> None:
         if self._process.state != "dead":

@@ -1,8 +1,8 @@
 """A digest of all events of a loop, which shows whether two runs are identical.
 
 It covers every instant, every timer that fired, the task or socket of every callback, the size and checksum of all
-delivered data, the data of every sync, and periodically the servers' exposed state. The harness adds the events of the
-history. Task numbers matter because two runs that cancel the same tasks in a different order are different runs.
+delivered data, and the data of every sync. The harness adds the events of the history. Task numbers matter because
+two runs that cancel the same tasks in a different order are different runs.
 
 >>> trace = Trace()
 >>> trace.add(1_000, 7)

@@ -71,7 +71,6 @@ class World(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=Tru
         drift_ppm: Maximum drift of a host's clocks.
         recovery_crashes: Probability that a starting server is killed while it reads its disk. It restarts 20 ms later.
         entropy: Whether `os.urandom`, `secrets` and `uuid` are "refused" on nodes, or "seeded".
-        state_steps: The number of callbacks between two samples of the nodes' state for the digest; 0 for never.
     """
 
     scheduler: Literal["fifo", "random", "pct"] = "fifo"
@@ -93,7 +92,6 @@ class World(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=Tru
     drift_ppm: float = 50.0
     recovery_crashes: float = 0.0
     entropy: Literal["refused", "seeded"] = "refused"
-    state_steps: int = 1000
 
 
 def read_world(fields: Mapping[str, Any]) -> World:

@@ -45,16 +45,6 @@ def describe_node(state: State) -> dict[str, Any]:
     }
 
 
-def summarize_node(state: State) -> dict[str, Any]:
-    """Return the fields of a node that the digest of a simulated run covers."""
-    return {
-        "role": state.role,
-        "generation": state.generation,
-        "last_index": state.log.last_index,
-        "commit_index": state.commit_index,
-    }
-
-
 def _describe_follower(state: State, name: str) -> dict[str, Any]:
     progress = state.followers[name]
     return {

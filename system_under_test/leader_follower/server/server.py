@@ -19,7 +19,6 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
 from ..configuration import Configuration
-from ..core import status
 from ..core.commands import BadRequest
 from ..core.messages import (
     NO_VERSION,
@@ -130,9 +129,6 @@ class NodeServer:
         self._wall_ns = machine.wall_ns if configuration.uses_wall_clock else _zero_clock
 
         state = self._node.state
-        expose = getattr(machine, "expose", None)  # only simulated machines have it
-        if expose is not None:
-            expose(lambda: status.summarize_node(state))
         machine.log(
             f"up as {configuration.name}, generation {state.generation}, log ends at {state.log.last_version()}"
         )

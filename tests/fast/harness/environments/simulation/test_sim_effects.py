@@ -183,25 +183,6 @@ def test_a_listener_gets_log_lines_and_can_kill_at_one():
     assert state == "stopped"
 
 
-def test_a_server_may_expose_its_state_and_the_digest_covers_it():
-    def run(hidden):
-        async def program(machine, addresses):
-            machine.expose(lambda: {"role": "leader", "hidden": hidden})
-            await asyncio.sleep(100)
-
-        async def test(cluster, loop):
-            for _ in range(3000):
-                await asyncio.sleep(0.001)
-            digest = loop.trace.digest()
-            await cluster.processes.kill("n1")
-            assert not loop.exposed  # a dead server has no state
-            return digest
-
-        return simulate(program, test, nodes=("n1",))
-
-    assert run(hidden=1) == run(hidden=1) != run(hidden=2)
-
-
 # ── in recovery ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
