@@ -105,9 +105,7 @@ def _with_service_names(rows: Sequence[NodeRow], result: Result) -> Sequence[Nod
         return rows
     has_groups = any(service.group for service in services)
     return [
-        row
-        if service.name == row.node and has_groups
-        else replace(row, service=sanitize(service.name), is_behind=not service.is_called and not has_groups)
+        row if service.name == row.node and has_groups else replace(row, service=sanitize(service.name))
         for row, service in zip(rows, services, strict=True)
     ]
 

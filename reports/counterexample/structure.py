@@ -207,7 +207,6 @@ class NodeRow(msgspec.Struct, frozen=True, omit_defaults=True):
         place: its position in the counterexample's picture, from 1; 0 if the counterexample does not involve it.
         versions: by time; empty unless the run has a rolling upgrade.
         service: the name of its service, if services have roles.
-        is_behind: whether no client calls it, as with the database of an application.
     """
 
     node: str
@@ -217,7 +216,6 @@ class NodeRow(msgspec.Struct, frozen=True, omit_defaults=True):
     place: int = 0
     versions: tuple[VersionSpan, ...] = ()
     service: str = ""
-    is_behind: bool = False
 
 
 class Why(msgspec.Struct, frozen=True, omit_defaults=True):
