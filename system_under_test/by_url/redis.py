@@ -234,7 +234,7 @@ class RedisByUrl(UrlClients, sb.KeyValue):
         tolerated = [redis.ConnectionError] if options.get("only_leader_answers") else []
         with suppress(*tolerated):
             try:
-                self.announced = _fetch_announced_addresses(cluster)
+                self.announced = _fetch_announced_addresses(cluster.nodes)
             except redis.ConnectionError:
                 _reject_protected_mode(cluster.nodes[0])
                 raise
@@ -275,17 +275,21 @@ class RedisByUrl(UrlClients, sb.KeyValue):
             return dict(zip(keys, reads.execute()[-len(keys) :], strict=True))
 
     def remove(self, cluster: sb.Members) -> None:
-        """Several nodes may be primaries, even without cluster mode."""
-        errors = []
-        for node in cluster.nodes:
+        """Delete the run's keys on every reachable primary, and then raise the first error, if there was one."""
+        errors = self._delete_on_each(cluster.nodes)
+        reachable = [node for node in cluster.nodes if node.name not in errors]
+        errors |= self._delete_on_each(_list_unnamed_shards(reachable))
+        if errors:
+            raise next(iter(errors.values()))
+
+    def _delete_on_each(self, nodes: Sequence[sb.Node]) -> dict[str, redis.RedisError]:
+        errors = {}
+        for node in nodes:
             try:
                 self._delete_keys(node)
             except redis.RedisError as error:
-                errors.append(error)
-        if errors:
-            raise errors[0]
-        for node in _list_unnamed_shards(cluster):
-            self._delete_keys(node)
+                errors[node.name] = error
+        return errors
 
     def _delete_keys(self, node: sb.Node) -> None:
         prefix = f"{node.members.name}:"
@@ -301,20 +305,20 @@ class RedisByUrl(UrlClients, sb.KeyValue):
                     raise reply
 
 
-def _list_unnamed_shards(cluster: sb.Members) -> list[sb.Node]:
-    """In cluster mode, return the primaries that are not among the run's nodes."""
-    named = _fetch_announced_addresses(cluster)
+def _list_unnamed_shards(nodes: Sequence[sb.Node]) -> list[sb.Node]:
+    """In cluster mode, return the primaries that are not among these nodes."""
+    named = _fetch_announced_addresses(nodes)
     if not named:
         return []
-    with dial(cluster.nodes[0], "client", CALL_S) as server:
+    with dial(nodes[0], "client", CALL_S) as server:
         server.response_callbacks.clear()
         primaries = {(host, port) for _, _, (host, port, *_), *_ in server.execute_command("CLUSTER", "SLOTS")}
     unnamed = [(host, port) for host, port in primaries if f"{host}:{port}" not in named]
-    return [Address(name=host, host=host, ports={"client": port}, members=cluster) for host, port in unnamed]
+    return [Address(name=host, host=host, ports={"client": port}, members=nodes[0].members) for host, port in unnamed]
 
 
-def _fetch_announced_addresses(cluster: sb.Members) -> dict[str, str]:
-    return {address: node.name for node in cluster.nodes if (address := _fetch_announced_address(node))}
+def _fetch_announced_addresses(nodes: Sequence[sb.Node]) -> dict[str, str]:
+    return {address: node.name for node in nodes if (address := _fetch_announced_address(node))}
 
 
 def _fetch_announced_address(node: sb.Node) -> str:

@@ -103,3 +103,14 @@ def test_an_audit_reads_the_keys_of_the_run_from_its_own_node(servers, is_sharde
     clients = prepare(servers, is_sharded=is_sharded).clients
     assert clients.read_replica(MEMBERS["n1"], ["k", "k2"], {}) == {"k": KEY, "k2": f"{KEY}2"}
     assert ("READONLY" in replies) == is_sharded
+
+
+def test_the_cleanup_reaches_an_unnamed_shard_while_a_named_node_is_down(servers):
+    store = prepare(servers, is_sharded=True)
+    store.put("k", "1")
+    servers["n1"].role.side_effect = servers["n1"].execute_command.side_effect = Disconnected()
+    slots = [(0, 1, ("n1", 1)), (2, 3, ("inner-n2", 1)), (4, 5, ("n3", 1))]
+    servers["n2"].execute_command.side_effect = ["cluster_state:ok", "b inner-n2:1@2 myself,master", slots]
+    with pytest.raises(Disconnected):
+        store.clients.remove(MEMBERS)
+    servers["n3"].pipeline().delete.assert_any_call(KEY)
