@@ -19,7 +19,7 @@ from splitbrain.harness.analysis.findings import (
 )
 from splitbrain.harness.analysis.prefix_check import find_early_violations
 from splitbrain.harness.analysis.rows import Scope
-from splitbrain.harness.analysis.titles import find_titles, mention_loss
+from splitbrain.harness.analysis.titles import find_titles, mention_loss, warn_of_standalone_servers
 from splitbrain.harness.analysis.without_reads import UndecidedError, find_hidden_violations
 from splitbrain.harness.health.activity import find_most_common
 from splitbrain.harness.health.exits import check_servers
@@ -87,7 +87,7 @@ def build_run_result(
         notes=(*result.notes, *notes),
         plan=msgspec.to_builtins(plan.masked()),
         repeat=run.repeat,
-        requirements=requirements,
+        requirements=(*requirements, *warn_of_standalone_servers(checked, findings)),
         exit_count=len(recorded.exits),
         omitted=run.omitted,
         limitations=run.not_tested,

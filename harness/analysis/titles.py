@@ -23,7 +23,7 @@ from splitbrain.history import History
 from splitbrain.history.op import FINAL_READS, Op
 from splitbrain.observations.failovers import Failover, list_failovers
 from splitbrain.observations.servers import ONE_LEADER
-from splitbrain.verdicts.result import Finding, GuaranteeRow, Title
+from splitbrain.verdicts.result import STANDALONE, CoverageGap, Finding, GuaranteeRow, RequirementResult, Title
 from splitbrain.verdicts.verdict import AnomalyKind, Symptom, SymptomCase, flatten_verdicts
 from splitbrain.workloads.read_back import is_write_once_key
 
@@ -36,9 +36,13 @@ SPLIT_BRAIN: Final = AnomalyKind(
     cause="lost write",
 )
 STANDALONE_MISSES_MIN: Final = 10
-STANDALONE_NOTE: Final = (
+STANDALONE_WARNING: Final = CoverageGap(
     "No node returned a key that another node had created. The servers may not have formed a cluster:"
-    " check their arguments and their logs."
+    " check their arguments and their logs.",
+    "Read the servers' logs, under nodes/ in the run's directory.",
+    is_tolerated=True,
+    rule=STANDALONE,
+    is_warning=True,
 )
 
 
@@ -93,12 +97,10 @@ class _Registers:
 def find_titles(run: CheckedRun, findings: Sequence[Finding]) -> tuple[list[Title], list[str]]:
     """Return the titles of a run's violation, split brain first, and notes on what the titles leave out."""
     history = run.history
-    if not (run.faults or findings) or run.plan.nodes == 1 or history.header.model not in REGISTER_MODELS:
+    if not run.faults or run.plan.nodes == 1 or history.header.model not in REGISTER_MODELS:
         return [], []
     registers = _Registers(history)
-    notes = [STANDALONE_NOTE] if findings and _look_standalone(registers) else []
-    if not run.faults:
-        return [], notes
+    notes: list[str] = []
     titles = []
     split_brain, split_keys = _find_split_brain(history, registers)
     if title := _make_title(run, findings, split_brain, split_keys):
@@ -119,6 +121,12 @@ def mention_loss(row: GuaranteeRow, titles: Sequence[Title]) -> GuaranteeRow:
     if row.guarantee == "durability" and any(title.symptom.kind == LOST_WRITES for title in titles):
         return replace(row, detail=f"{row.detail} The other checks found lost writes.")
     return row
+
+
+def warn_of_standalone_servers(run: CheckedRun, findings: Sequence[Finding]) -> Iterator[RequirementResult]:
+    """Yield a warning if the findings may only show that the servers never formed a cluster."""
+    if findings and run.history.header.model in REGISTER_MODELS and _look_standalone(_Registers(run.history)):
+        yield RequirementResult(name="cluster", gaps=(STANDALONE_WARNING,))
 
 
 def _look_standalone(registers: _Registers) -> bool:

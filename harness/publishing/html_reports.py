@@ -172,7 +172,7 @@ def _suggest_commands(run: Run, result: Result) -> Iterator[tuple[str, str]]:
         yield "Rerun it until the finding shows", replay_command
     if result.repeat:
         yield "The same run", plugin_files.add_to_command(add_directory(result.repeat, directory))
-    if result.outcome == "violation" and not run.is_shrunk:
+    if result.is_worth_shrinking and not run.is_shrunk:
         yield "Shrink it and write a regression test", plugin_files.add_to_command(f"splitbrain shrink {path}")
     if _is_simulated(result):
         yield "Replay it", replay_command

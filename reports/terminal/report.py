@@ -507,8 +507,10 @@ class _ReportWriter:
         path = _quote_run_directory(self._run)
         if result.outcome != "valid":
             yield self._format_reproduce_command(self._run)
-        has_started = all(gap.rule != "start" for gap in result.gaps)
-        if result.outcome == "violation" and has_started and not self._run.is_shrunk:
+        for gap in result.gaps:
+            if gap.is_warning and gap.advice:
+                yield from self._wrapper.label("next", sanitize(gap.advice), "bold", max_lines=None)
+        if result.is_worth_shrinking and not self._run.is_shrunk:
             yield _format_command("next", add_to_command(f"splitbrain shrink {path}"))
         if failover := self._find_untried_failover():
             system = shlex.quote(sanitize(str(result.plan["system"]), limit=100))

@@ -14,6 +14,8 @@ from splitbrain.verdicts.fault_facts import UNKNOWN, FaultFacts
 from splitbrain.verdicts.verdict import EXIT_CODES, INTERRUPTED_CODE, AnomalyKind, Outcome, Symptom, Verdict
 
 RowOutcome = Literal["valid", "violation", "inconclusive", "untested"]
+STANDALONE: Final = "standalone"
+"""The `CoverageGap.rule` of servers that may not have formed a cluster."""
 UNCHANGED_LEADER: Final = "unchanged_leader"
 """The rule of a gap that says no more than that no failover was observed."""
 REQUIRED_BY_PLAN: Final = "--check requires it"
@@ -318,6 +320,11 @@ class Result(msgspec.Struct, frozen=True):
     def gaps(self) -> list[CoverageGap]:
         """All coverage gaps, tolerated or not."""
         return [gap for requirement in self.requirements for gap in requirement.gaps]
+
+    @property
+    def is_worth_shrinking(self) -> bool:
+        """Whether it is a violation that faults may explain. They cannot if the cluster never started or formed."""
+        return self.outcome == "violation" and all(gap.rule not in ("start", STANDALONE) for gap in self.gaps)
 
     @property
     def descriptions(self) -> tuple[Finding, ...]:

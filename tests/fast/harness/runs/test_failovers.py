@@ -21,6 +21,7 @@ from splitbrain.reports.counterexample import build_counterexample
 from splitbrain.reports.counterexample.logs import find_seen_leaders
 from splitbrain.reports.counterexample.sources import CounterexampleSources
 from splitbrain.reports.counterexample.stored import read_run_contents
+from splitbrain.reports.terminal.report import print_verdict
 from tests.support.primary_backup import Servers, now_s, run_servers
 
 
@@ -78,7 +79,7 @@ def test_two_primaries_that_acknowledge_writes_are_a_split_brain(tmp_path):
 
 
 @pytest.mark.parametrize("nemesis", [[], ["partition"]])
-def test_servers_that_formed_no_cluster_get_a_note(nemesis, tmp_path):
+def test_servers_that_formed_no_cluster_get_a_warning_instead_of_shrink(nemesis, tmp_path, capsys):
     data = {node: {} for node in Servers.nodes}
 
     class Standalone(Servers):
@@ -88,9 +89,14 @@ def test_servers_that_formed_no_cluster_get_a_note(nemesis, tmp_path):
         def open_data(self, node):
             return data[node]
 
-    result = run_servers(Standalone(), tmp_path, nemesis=nemesis, rate=200, time_limit_s=4).result
-    assert result.outcome == "violation"
-    assert "may not have formed a cluster" in result.notes[0]
+    run = run_servers(Standalone(), tmp_path, nemesis=nemesis, rate=200, time_limit_s=4)
+    report = explain(run)
+    assert run.result.outcome == "violation"
+    assert "may not have formed a cluster" in report.warnings[0]
+    print_verdict(run.result, report, Run(tmp_path))
+    output = capsys.readouterr().out
+    assert "next        Read the servers' logs" in output
+    assert "splitbrain shrink" not in output
 
 
 @pytest.mark.parametrize(("later_claims", "has_warning"), [(["n1"], True), (["n2"], False)])
