@@ -71,7 +71,7 @@ class PendingRead:
         targets: The nodes left to try in this round. The first is in progress.
         failed: The nodes that failed in this round.
         has_response: Whether any node has responded so far.
-        was_throttled: Whether a node has throttled it. It is then retried until the time is up.
+        is_retryable: Whether a node has throttled or aborted it. It is then retried until the time is up.
         due_ns: The end of the pause before this round.
     """
 
@@ -79,7 +79,7 @@ class PendingRead:
     targets: tuple[TargetNode, ...]
     failed: tuple[str, ...] = ()
     has_response: bool = False
-    was_throttled: bool = False
+    is_retryable: bool = False
     round: int = 1
     due_ns: int = 0
 
@@ -142,8 +142,8 @@ class ReadBack:
             return self
         target = read.targets[0]
         read = replace(read, targets=read.targets[1:])
-        if event.reason is Reason.THROTTLED:
-            read = replace(read, was_throttled=True)
+        if event.reason in (Reason.THROTTLED, Reason.ABORTED):
+            read = replace(read, is_retryable=True)
         after = self
         if event.type == "ok":
             expected = read.final_read.expected
@@ -185,7 +185,7 @@ class ReadBack:
                 return replace(self._end_read(thread), unresponsive=self.unresponsive | set(to_retry))
         else:
             to_retry = self.nodes  # an unresponsive node may have become the leader
-            keeps_trying = read.was_throttled and now_ns < (self.end_ns or 0)
+            keeps_trying = read.is_retryable and now_ns < (self.end_ns or 0)
             if read.round >= ROUNDS_MAX and not keeps_trying:
                 return replace(self._end_read(thread), no_response_count=self.no_response_count + 1)
         due_ns = now_ns + round(PAUSE_S * 1e9)

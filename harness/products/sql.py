@@ -141,7 +141,10 @@ class Sql(KeyValue):
             return dict(connection.execute(statement, keys).fetchall())
 
     def classify_error(self, error: BaseException) -> Reason | None:
-        return Reason.NO_DATA if _sqlstate(error) in NO_TABLE else super().classify_error(error)
+        code = _sqlstate(error)
+        if code.startswith(ROLLBACK) and code != UNKNOWN:
+            return Reason.ABORTED
+        return Reason.NO_DATA if code in NO_TABLE else super().classify_error(error)
 
     def connect(self, node: Node, options: Mapping[str, Any], timeout_s: float) -> SqlStore:
         """Connections are opened when they are needed."""

@@ -25,6 +25,8 @@ class Reason(StrEnum):
 
     TIMEOUT = "timeout"
     THROTTLED = "throttled"
+    ABORTED = "aborted"
+    """The transaction was rolled back. A retry may succeed."""
     NO_DATA = "no-data"
     """The table, stream or bucket that holds the run's data does not exist."""
     CORRUPT = "corrupt-value"

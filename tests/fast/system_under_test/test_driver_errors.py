@@ -58,7 +58,8 @@ def list_cases(table: dict[str, list[Any]]) -> pytest.MarkDecorator:
 
 @list_cases(
     {
-        "fail": ["40001", "40P01", "25006", "22001", "23505", "42501", "55P03"],
+        "fail aborted": ["40001", "40P01"],
+        "fail": ["25006", "22001", "23505", "42501", "55P03"],
         "fail no-data": ["42P01"],
         "info": ["40003", "08006", "08007", "57014", "57P01", "57P02", "53100", "58030", "XX000", *UNKNOWN],
     }
@@ -72,7 +73,8 @@ def test_postgres(error: Any, outcome: str, monkeypatch: pytest.MonkeyPatch) -> 
 
 @list_cases(
     {
-        "fail": [1020, 1047, 1062, 1205, 1213, 1290, 1406],
+        "fail aborted": [1020, 1205, 1213],
+        "fail": [1047, 1062, 1290, 1406],
         "fail no-data": [1049, 1146, 1932],
         "info": [1053, 1105, 1158, 1180, 1317, 1927, 2006, 2013, 3100, 3101, *UNKNOWN],
     }

@@ -160,9 +160,10 @@ def test_only_the_newest_keys_of_transactions_are_read_from_every_node(monkeypat
     assert Counter(op.value[0][1] for op in final if op.type == "ok") == {"k8": 1, "k9": 1, "k10": 2, "k11": 2}
 
 
-@pytest.mark.parametrize(("throttled_s", "last"), [(20, "ok"), (1000, "fail")])
-def test_throttled_reads_are_retried_until_the_time_is_up(throttled_s, last):
+@pytest.mark.parametrize("error", ["throttled: 429", "aborted: could not serialize access"])
+@pytest.mark.parametrize(("failing_s", "last"), [(20, "ok"), (1000, "fail")])
+def test_throttled_and_aborted_reads_are_retried_until_the_time_is_up(error, failing_s, last):
     def answer(op):
-        return op.fail("throttled: 429") if op.time < throttled_s * 1e9 else answer_correctly(op)
+        return op.fail(error) if op.time < failing_s * 1e9 else answer_correctly(op)
 
     assert ask(write_once_keys(1), answer)[-1].type == last
