@@ -35,7 +35,7 @@ DIVERGED: Final = AnomalyKind(
     one="difference between replicas",
     many="differences between replicas",
     counted="differences",
-    severity=44,  # below "non-linearizable": an anomaly that clients saw has steps to show
+    severity=44,  # below "non-linearizable": an anomaly that clients saw is easier to follow
     cause="lost write",
 )
 STUCK: Final = AnomalyKind(
@@ -170,8 +170,14 @@ def _report_divergence(audit: Audit, final: Audit | None, history: str) -> Verdi
     later = f"still differed {audit.waited_s:.1f} s later.{history}"
     if audit.keys:
         summary = f"The replicas differ on {audit.differing:,} of {format_count(audit.keys, 'key')}."
-        sentences = [
-            (each.key, f"{when}, {_describe(each)}. All of them showed later writes, and {later}")
+        anomalies = [
+            Anomaly(
+                name=DIVERGED.name,
+                guarantee=CONVERGENCE,
+                sentence=f"{when}, {_describe(each)}. All of them showed later writes, and {later}",
+                key=each.key,
+                certificate={"changed_by": each.changed_by, "difference": _describe(each)},
+            )
             for each in audit.differences[:EXAMPLES_MAX]
         ]
     else:
@@ -180,8 +186,7 @@ def _report_divergence(audit: Audit, final: Audit | None, history: str) -> Verdi
         by_key = [each for each in final.differences if each.key is not None] if final else []
         if by_key:
             sentence += f" In the end they differed on {format_count(len(by_key), 'key')}: {_describe(by_key[0])}."
-        sentences = [(None, sentence)]
-    anomalies = [Anomaly(name=DIVERGED.name, guarantee=CONVERGENCE, sentence=text, key=key) for key, text in sentences]
+        anomalies = [Anomaly(name=DIVERGED.name, guarantee=CONVERGENCE, sentence=sentence)]
     return _build_verdict(audit, summary, anomalies, {"anomalies": audit.differing, "differences": audit.differing})
 
 

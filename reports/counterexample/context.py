@@ -75,6 +75,8 @@ def find_context(
     end_ns = max(call.response_ns for call in example.calls)
     if example.first_missing is not None:
         end_ns = example.first_missing.response_ns
+    if example.audit is not None:
+        end_ns, _ = example.audit
     shown = []
     for fault in faults:
         until_healed = fault

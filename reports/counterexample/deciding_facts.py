@@ -109,6 +109,8 @@ def needs_no_fault(example: AnomalyExample, kind: AnomalyKind, history: History,
 
     Its operations alone do not show that. For example, only a later read may put two of its writes into their order.
     """
+    if example.audit is not None and example.anomaly is not None:
+        return is_proven_before_faults(example.anomaly, kind, history)
     fault = find_first_fault(history, kind)
     if fault is None or not example.ends_before(fault.index):
         return False

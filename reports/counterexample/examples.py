@@ -58,6 +58,8 @@ class AnomalyExample:
         fault: For a slow recovery, the id of the fault that it followed.
         sources: Further changes whose values its reads returned. They are steps, but not part of the witness.
         is_loss: Whether `missed` is known to be permanently lost.
+        audit: If no client saw the anomaly, the time and the sentence of the audit that did. `decisive` is then only
+            the last change of the key.
     """
 
     calls: tuple[ClientCall, ...]
@@ -75,6 +77,7 @@ class AnomalyExample:
     fault: str = ""
     sources: tuple[ClientCall, ...] = ()
     is_loss: bool = False
+    audit: tuple[int, str] | None = None
 
     @property
     def shown_calls(self) -> tuple[ClientCall, ...]:
@@ -85,6 +88,20 @@ class AnomalyExample:
         """Whether its operations had all begun before this event, and those with a response had received it."""
         events = [call.index if call.is_indeterminate else call.response for call in self.calls]
         return max([*events, *(self.anomaly.ops if self.anomaly else ())]) < index
+
+
+def find_audit_example(operations: Operations, anomaly: Anomaly) -> AnomalyExample | None:
+    """Return the last change of a key on which replicas differ; None if there is none, as for digests."""
+    index = anomaly.certificate.get("changed_by")
+    if not isinstance(index, int) or anomaly.proven_ns is None:
+        return None
+    calls = tuple(read_call(operations, row) for row in find_rows(operations, [index]))
+    if not calls or calls[0].status == "fail":
+        return None
+    difference = sanitize(str(anomaly.certificate.get("difference")), SENTENCE_LIMIT)
+    audit = (anomaly.proven_ns, f"In an audit, {difference}.")
+    summary = sanitize(anomaly.sentence, SENTENCE_LIMIT)
+    return AnomalyExample(calls=calls, decisive=calls[0], summary=summary, anomaly=anomaly, audit=audit)
 
 
 def choose_example(

@@ -115,6 +115,9 @@ class StepBuilder:
     def build_steps(self) -> tuple[Step, ...]:
         """Return at most STEPS_MAX steps, by time."""
         drafts = [self._draft_operation(call) for call in self.example.shown_calls]
+        if self.example.audit is not None:
+            time_ns, text = self.example.audit
+            drafts.append(_DraftStep(time_ns=time_ns, form="audit", text=text, decisive=True))
         if self.context is not None:
             room = min(CONTEXT_STEPS_MAX, STEPS_MAX - len(drafts))
             context = self._fit(sorted(self._draft_context(self.context), key=_DraftStep.sort_key), room)
@@ -203,7 +206,7 @@ class StepBuilder:
     # ── operations ───────────────────────────────────────────────────────────────────────────────────────────────────
 
     def _draft_operation(self, call: ClientCall) -> _DraftStep:
-        is_decisive = call is self.example.decisive
+        is_decisive = call is self.example.decisive and self.example.audit is None
         ending = self.example.ending if is_decisive else self.example.endings.get(call.index, "")
         return _DraftStep(
             time_ns=self._place_operation_ns(call),
@@ -274,7 +277,7 @@ class StepBuilder:
     def _ends_during_injection(self, fault: FaultEvidence) -> bool:
         """Whether the example's last operation completed while a fault may not yet have been in effect."""
         last_ns = max((call.response_ns for call in self.example.calls), default=0)
-        return fault.start_ns < last_ns < self.injected_ns.get(fault.fault, 0)
+        return self.example.audit is None and fault.start_ns < last_ns < self.injected_ns.get(fault.fault, 0)
 
     def _place_fault_ns(self, fault: FaultEvidence) -> int:
         """Return when a fault begins in the counterexample.
@@ -303,6 +306,8 @@ class StepBuilder:
         The first `room` ends get their own lines.
         """
         last_operation_ns = max(self._place_operation_ns(call) or 0 for call in self.example.calls)
+        if self.example.audit is not None:
+            last_operation_ns, _ = self.example.audit
         drafts = []
         for draft in context:
             if draft.form != "fault" or draft.stop_ns is None or draft.stop_ns > last_operation_ns:

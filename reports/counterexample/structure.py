@@ -22,7 +22,7 @@ from splitbrain.verdicts.fault_facts import Family
 from splitbrain.verdicts.result import GuaranteeRow
 
 Form = Literal[
-    "fault", "healed", "election", "deletion", "snapshot", "exit", "restart", "upgrade", "group", "operation"
+    "fault", "healed", "election", "deletion", "snapshot", "exit", "restart", "upgrade", "group", "operation", "audit"
 ]
 State = Literal["leader", "replaced", "follower"]
 
@@ -62,7 +62,7 @@ class Step(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         nodes: the nodes involved, with the acting one first.
         operation: the operation that the line describes.
         fault: the id of the fault that the line describes, as in `FaultEvidence.fault`.
-        decisive: whether the client sees here that something is wrong. It is true for at most one step.
+        decisive: whether a client or an audit sees here that something is wrong. It is true for at most one step.
         log: the server's own line that shows it.
     """
 

@@ -18,7 +18,12 @@ from splitbrain.reports.counterexample.deciding_facts import (
     list_deciding_facts,
     needs_no_fault,
 )
-from splitbrain.reports.counterexample.examples import AnomalyExample, choose_example, find_missed_writes
+from splitbrain.reports.counterexample.examples import (
+    AnomalyExample,
+    choose_example,
+    find_audit_example,
+    find_missed_writes,
+)
 from splitbrain.reports.counterexample.exchanges import describe_refusal, list_disturbed, list_http_exchanges
 from splitbrain.reports.counterexample.faults import count_by_type, find_healings_ns, find_injections_ns
 from splitbrain.reports.counterexample.groups import group_anomalies, with_counterexample
@@ -182,7 +187,8 @@ def _choose_example(
     # The cases of a symptom take the place of the anomalies with its name.
     example = choose_example(history, kind, () if group.name in symptom_examples else anomalies, candidates)
     if example is None:
-        return None
+        audited = (find_audit_example(history.operations, each) for each in anomalies if each.name == group.name)
+        return next(filter(None, audited), None)
     if example.anomaly is not None and example.anomaly.guarantee == "liveness":
         fault = str(example.anomaly.certificate.get("fault", ""))
         return dataclasses.replace(example, fault=fault, summary=sanitize(example.anomaly.sentence, PARAGRAPH_LIMIT))
@@ -305,7 +311,7 @@ def _build_operations(
     step_numbers = {step.operation: step.number for step in steps}
     operations = []
     for call in example.shown_calls:
-        is_decisive = call is example.decisive
+        is_decisive = call is example.decisive and example.audit is None
         missing_value = example.value if is_decisive and call.result is not None else ""
         operation = CounterexampleOperation(
             index=call.index,

@@ -60,7 +60,7 @@ def find_false_claims(run: Path) -> list[str]:
     problems += oracle.check_faults_are_complete()
 
     groups = oracle.counterexample.get("groups", ())
-    has_example = any(group.get("ops") for group in groups)
+    has_example = any(group.get("ops") for group in groups) or any(each["form"] == "audit" for each in moments)
     decisive_count = sum(moment.get("decisive", False) for moment in moments)
     if len(moments) > MOMENTS_MAX or decisive_count != int(has_example):
         problems.append(f"{len(moments)} moments, of which {decisive_count} are decisive")
@@ -104,6 +104,7 @@ class CounterexampleOracle:
             "deletion": self._is_true_deletion,
             "operation": self._is_true_operation,
             "group": self._is_true_group,
+            "audit": self._is_true_audit,
         }
         is_true = rules.get(moment["form"])
         if is_true is None or not is_true(moment):
@@ -146,6 +147,23 @@ class CounterexampleOracle:
             if actual < int(count):
                 return False
         return True
+
+    def _is_true_audit(self, moment: Json) -> bool:
+        """Whether an audit ended then, with these values for a key that the example's operation was last to change."""
+        subject = re.search(r" for (?:the element \S+ of )?(\S+), while", moment["text"])
+        if subject is None or not moment["text"].startswith("In an audit, "):
+            return False
+        answers = {}
+        for nodes, value in re.findall(
+            r"((?:n\d(?:, | and )?)+) had (.+?)(?= for |, n\d| and n\d|\.$)", moment["text"]
+        ):
+            answers |= dict.fromkeys(re.findall(r"n\d", nodes), None if value == "nothing" else value)
+        claim = (subject[1], answers, self._operations[0]["index"])
+        for event in self.events:
+            if event["f"] == "audit" and abs(event["value"]["ended_s"] * 1e9 - moment["time_ns"]) <= 1:
+                differences = event["value"]["differences"]
+                return claim in [(each["key"], each["answers"], each["changed_by"]) for each in differences]
+        return False
 
     def _search_log(self, node: str, pattern: str) -> Iterator[tuple[int, re.Match[str]]]:
         for time_ns, text in self.logs[node]:

@@ -1,6 +1,7 @@
 """An audit finds replicas that stay different, and waits for those that are slow."""
 
 import asyncio
+import json
 import math
 import random
 from contextlib import closing
@@ -8,8 +9,10 @@ from dataclasses import dataclass, field
 
 import pytest
 
+from splitbrain.archive.store import Run
 from splitbrain.formats.recorder import Recorder
 from splitbrain.harness.health.replicas import check_replicas, find_gaps
+from splitbrain.harness.publishing.saving import write_result
 from splitbrain.harness.runs.audit import CONFIRM_S, HOLD_S, Auditor
 from splitbrain.harness.runs.execute import execute
 from splitbrain.harness.runs.preparation import prepare_test
@@ -24,6 +27,7 @@ from splitbrain.system_under_test.leader_follower.core import reads
 from splitbrain.system_under_test.leader_follower.core.store import StateMachine
 from splitbrain.system_under_test.leader_follower.system import LeaderFollower
 from splitbrain.workloads.register import WORKLOAD
+from tests.support.counterexample_facts import find_false_claims
 from tests.support.fake_machines import run_virtual
 from tests.support.synthetic_servers import make_servers
 
@@ -377,6 +381,18 @@ def test_a_replica_that_lacks_a_key_is_a_bug_also_where_stale_reads_are_allowed(
     result = execute(prepare_test({**PLAN, "workload": workload, "options": {"read": "follower"}}), tmp_path).result
     assert result.outcome == "violation"
     assert [finding.kind.name for finding in result.findings if finding.guaranteed] == ["replicas-differ"]
+
+
+@pytest.mark.parametrize("nemesis", [[], ["partition", "kill"]])
+@pytest.mark.parametrize(("workload", "key"), [("register", "w4"), ("set-remove", "k0"), ("session", "k0")])
+def test_the_steps_of_a_divergence_lead_from_a_write_to_the_audit(workload, key, nemesis, forgetful_n2, tmp_path):
+    forgetful_n2.append(key)
+    plan = {**PLAN, "workload": workload, "nemesis": nemesis, "time_limit_s": 4.0, "options": {"read": "follower"}}
+    write_result(Run(tmp_path), execute(prepare_test(plan), tmp_path).result)
+    forms = [step["form"] for step in json.loads((tmp_path / "counterexample.json").read_text())["moments"]]
+    assert "operation" in forms
+    assert forms[-1] == "audit"
+    assert find_false_claims(tmp_path) == []
 
 
 def test_replicas_may_differ_if_the_plan_says_so(forgetful_n2, tmp_path):
