@@ -14,6 +14,7 @@ Limitations: percentiles are of the latest 4,096 successful operations.
 from __future__ import annotations
 
 import contextlib
+import textwrap
 from collections import deque
 from collections.abc import Callable, Sequence
 from types import TracebackType
@@ -55,6 +56,7 @@ PLAIN_NS: Final = 5_000_000_000
 REFRESHES_PER_SECOND: Final = 8
 SPARK_CELLS: Final = 60
 SECOND_NS: Final = 1_000_000_000
+_OUTCOME_NAMES: Final = {"ok": "ok", "fail": "failed", "info": "indeterminate"}
 _SPARKS: Final = "▁▂▃▄▅▆▇█"
 _LATENCIES_MAX: Final = 4096
 _FAULT_ROWS: Final = 3
@@ -146,7 +148,7 @@ class LivePanel:
             return self
         self._print(format_title(self._plan), "bold")
         for line in self._header:
-            self._print(line, "dim")
+            self._print(line, "dim", is_copyable=True)
         if self._console.is_terminal and not self._console.is_dumb_terminal:
             self._live = Live(
                 get_renderable=self.picture,
@@ -327,7 +329,8 @@ class LivePanel:
         if sum(self.counts.values()) != self._total_in_last_line:
             if self._phase == "main":
                 parts.append(f"{format_number(self.rate())} ops/s")
-            parts.append(", ".join(f"{format_number(count)} {outcome}" for outcome, count in self.counts.items()))
+            counts = [f"{format_number(count)} {_OUTCOME_NAMES[outcome]}" for outcome, count in self.counts.items()]
+            parts.append(", ".join(counts))
             parts.append(f"{len(self._pending_invocations)} in flight")
             if latency := self.latency_ns():
                 parts.append(f"p50 {format_duration(latency.p50_ns)}, p99 {format_duration(latency.p99_ns)}")
@@ -340,7 +343,10 @@ class LivePanel:
         self._print(self.plain_line())
         self._total_in_last_line = sum(self.counts.values())
 
-    def _print(self, text: str, style: str = "") -> None:
+    def _print(self, text: str, style: str = "", *, is_copyable: bool = False) -> None:
+        """Print a message. On a terminal, wrap it between words, unless it is a command or a path to copy."""
+        if self._console.is_terminal and not is_copyable:
+            text = textwrap.fill(text, self._console.width, break_long_words=False, break_on_hyphens=False)
         with contextlib.suppress(OSError, ValueError):
             self._console.print(Text(text, style), soft_wrap=True)
 
@@ -396,7 +402,7 @@ class LivePanel:
     def _draw_counts(self) -> Text:
         line = _one_line()
         for outcome, style in (("ok", "bold blue"), ("fail", "bold magenta"), ("info", "bold yellow")):
-            line.append(f"{format_number(self.counts[outcome])} ", style).append(f"{outcome}   ")
+            line.append(f"{format_number(self.counts[outcome])} ", style).append(f"{_OUTCOME_NAMES[outcome]}   ")
         return line.append(f"{len(self._pending_invocations)} in flight", "dim")
 
     def _draw_latency(self) -> Text:

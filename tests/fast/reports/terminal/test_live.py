@@ -154,7 +154,7 @@ def test_the_numbers_are_those_of_the_events() -> None:
     panel.event(Op(index=2, time=SECOND + 2 * MS, process=20, type="ok", f="read", key="k", value=1))
     line = panel.plain_line()
     assert panel.counts == {"ok": 6, "fail": 2, "info": 1}
-    assert "6 ok, 2 fail, 1 info" in line
+    assert "6 ok, 2 failed, 1 indeterminate" in line
     assert "2 in flight" in line
     assert "8 ops/s" in line, "the last whole second"
     assert "p50 3.0 ms, p99 5.0 ms" in line
@@ -371,3 +371,24 @@ def test_nodes_have_the_names_of_their_services() -> None:
     screen.print(panel.picture())
     assert "app-2 up" in output_of(screen)
     assert "db partition" in output_of(screen)
+
+
+def test_the_panel_names_outcomes_as_the_summary_does() -> None:
+    screen = make_console(width=80)
+    screen.print(LivePanel(PLAN, FakeClock(), console=screen).picture())
+    assert "0 ok   0 failed   0 indeterminate" in output_of(screen)
+
+
+@pytest.mark.parametrize("terminal", [True, False])
+def test_only_a_terminal_wraps_messages_and_never_inside_a_word_or_the_header(terminal: bool) -> None:
+    screen = make_console(terminal, width=40)
+    command = "reproduce  splitbrain run --seed 7 --nemesis partition,clock-skew"
+    path = "store/leader-follower-register/20270101T170756-b162f3/clients.log"
+    lines = ["The server does not support the", "clock-skew fault. See", path]
+    with LivePanel(PLAN, FakeClock(), header=[command], console=screen) as panel:
+        panel.phase("set up")
+        panel.warn(" ".join(lines))
+    printed = re.sub(r"\x1b\[[\d;]*m", "", output_of(screen))
+    separator = "\n" if terminal else " "
+    assert separator.join(lines) in printed
+    assert command in printed
