@@ -71,7 +71,8 @@ def list_facts(result: Result) -> list[str]:
     facts = []
     if "seed" in result.plan:
         facts.append(f"seed {format_name(result.plan['seed'], 24)}")
-    if result.duration_ns > 0:
+    has_started = result.counts.operations or result.faults
+    if has_started and result.duration_ns > 0:
         facts.append(format_duration(result.duration_ns))
     return facts
 

@@ -81,3 +81,9 @@ def test_an_undecided_checker_says_why() -> None:
     undecided = verdict("c", "unknown", summary="Of 50 keys.", reason="the budget is spent")
     assert summarize_verdict(undecided) == "the budget is spent"
     assert summarize_verdict(verdict("c", "valid", summary="All well.", reason="ignored")) == "All well."
+
+
+def test_a_run_without_operations_or_faults_has_no_duration() -> None:
+    counts = Counts(operations=0, ok=0, fail=0, info=0)
+    never_started = result_of(stale_history(), counts=counts, faults=(), duration_ns=52_000)
+    assert list_facts(never_started) == ["seed 8842"]
