@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from bisect import bisect_right
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -354,7 +355,8 @@ class Viewer(App[None]):
     ENABLE_COMMAND_PALETTE = False
 
     def __init__(self, first: TabScreen) -> None:
-        super().__init__()
+        # With NO_COLOR, Textual removes colours only in ANSI mode. Otherwise it converts them to grey.
+        super().__init__(ansi_color="NO_COLOR" in os.environ)
         self._first = first
 
     async def on_mount(self) -> None:

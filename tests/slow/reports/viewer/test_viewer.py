@@ -137,3 +137,20 @@ def test_a_history_file_opens_in_the_viewer(name: str) -> None:
     file = ROOT / "examples" / "histories" / name
     operations, _ = press(make_history_viewer(file, check_file(file)), "3", "1 2 4 n l 5 6 7 1 enter")
     assert "write" in operations
+
+
+def test_no_color_keeps_the_colours_of_the_terminal(store: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("NO_COLOR", "1")
+
+    async def drive() -> None:
+        viewer = make_viewer(None, store)
+        async with viewer.run_test() as pilot:
+            for key in ("enter", "4", "t", "question_mark"):
+                await pilot.press(key)
+                await pilot.pause()
+                strips = viewer.screen._compositor.render_strips()
+                styles = {segment.style for strip in strips for segment in strip if segment.style}
+                colours = {style.color for style in styles} | {style.bgcolor for style in styles}
+                assert all(colour is None or colour.is_default for colour in colours), key
+
+    asyncio.run(drive())
