@@ -34,6 +34,8 @@ from splitbrain.verdicts.hierarchy import find_covering
 
 WORKLOADS: Final = {"write": "register", "append": "append", "increment": "counter", "add": "set", "transfer": "bank"}
 """The default workload is that of the first of these operations that the plan declares."""
+TRIAL_PREFIX: Final = "trial-sb-"
+"""The prefix of the preflight check's keys. All runs share it, so a campaign lists it as one leftover."""
 DEFAULT_PORTS: Final = {"http": 80, "https": 443}
 READ: Final = msgspec.structs.replace(
     URL_READ_OPTION,
@@ -58,7 +60,7 @@ class HttpByUrl(UrlClients):
 
     def __init__(self, url: ClientUrl, options: Mapping[str, Setting]) -> None:
         super().__init__(url, options)
-        self._trial_prefix = f"trial-{secrets.token_hex(3)}"
+        self._trial_prefix = TRIAL_PREFIX + secrets.token_hex(3)
         self.ports = {"client": DEFAULT_PORTS[url.scheme]}
         self.why_no_proxy = ""
         declared = [f for f in WORKLOADS if f in list_declared(options)]
@@ -110,7 +112,7 @@ class HttpByUrl(UrlClients):
         """Wait until the service serves reads, and try each request."""
         self.servers = cluster
         self._service = replace(self._service)  # without what an earlier run has learned
-        record_key_prefix(cluster, self._trial_prefix, has_own_client=True)
+        record_key_prefix(cluster, TRIAL_PREFIX, has_own_client=True)
         await Trial(self._service, cluster, self._trial_prefix, deadline_s).try_requests(tries_cas=self._has_cas)
         self.derived_conditions = {name: format_condition(each) for name, each in self._service.conditions.items()}
         if self.derived_conditions:

@@ -14,6 +14,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from splitbrain.base import shutdown
 from splitbrain.base.errors import SetupError
 from splitbrain.harness.cli import main
 from splitbrain.harness.clients import http_trial
@@ -320,3 +321,12 @@ def test_the_pages_of_a_read_are_a_snapshot(
     monkeypatch.setattr(store, "answer", answer)
     [read] = send(store, LIST | {"http_next_page": "GET /{key}?from={offset}"}, Op(f="read", key="changing"))
     assert read.value in (before, after)
+
+
+def test_runs_share_one_leftover_prefix_for_their_preflight_checks(store: Store, tmp_path: Path) -> None:
+    command = ["run", "--client", f"http://127.0.0.1:{store.server_port}", "--nemesis", "none", "--time-limit", "0.5"]
+    command += ["--http-read", COUNTER["http_read"], "--http-increment", COUNTER["http_increment"]]
+    main([*command, "--runs", "2", "--store", str(tmp_path)])
+    prefixes = tuple(name.removeprefix("keys ").removesuffix("*") for name in shutdown.manual_undos)
+    assert len(prefixes) == 3
+    assert all(key.startswith(prefixes) for key in store.values)
