@@ -199,6 +199,18 @@ function drawText(ctx, text, x, y, room, colour, font = SANS) {
   ctx.fillText(text.length <= letters ? text : `${text.slice(0, letters - 1)}…`, x, y);
 }
 
+/** Drops words from the end of a text until it fits. Returns "" if even the first word is too wide. */
+function fitWords(ctx, text, room) {
+  ctx.font = SANS;
+  const words = text.split(" ");
+  let label = text;
+  while (words.length && ctx.measureText(label).width > room) {
+    words.pop();
+    label = `${words.join(" ")}…`;
+  }
+  return words.length ? label : "";
+}
+
 /** Draws a name into the gutter. A long one keeps its last character, which is often a number. */
 function drawName(ctx, text, y, colour) {
   ctx.font = SANS;
@@ -346,7 +358,8 @@ function drawBands(state, ctx) {
     ctx.fillStyle = palette.families[fault.family].tint;
     ctx.fillRect(left, tops.faults, right - left, state.height);
     const textLeft = Math.max(left, gutter, previousRight);
-    drawText(ctx, faultText(fault), textLeft + 4, tops.faults + FAULTS / 2, right - textLeft - 6, palette["fault-ink"]);
+    const label = fitWords(ctx, faultText(fault), right - textLeft - 6);
+    drawText(ctx, label, textLeft + 4, tops.faults + FAULTS / 2, Infinity, palette["fault-ink"]);
     previousRight = Math.max(previousRight, right);
   }
 }

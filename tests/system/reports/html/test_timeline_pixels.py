@@ -52,3 +52,19 @@ def test_each_fault_is_drawn_on_its_nodes_and_every_anomaly_is_marked(watched, t
         if 1e8 < read["time"] < truth.end_ns - 1e8:  # the frame of the overview covers its ends
             assert find_pixel(overview, read["time"]) == pytest.approx(ANOMALY, abs=20)
     assert page.kept("anomaly:read-your-writes f:read") == len(stale)
+
+
+def test_the_label_of_a_fault_has_whole_words_at_any_width(watched, tmp_path):
+    options = f"{MAIN_JOB} --time-limit 10 --seed 1"
+    subprocess.run([sys.executable, "-m", "splitbrain", "run", *options.split(), "--store", tmp_path], timeout=300)
+    first_words = set()
+    for width in (400, 700, 1400):
+        page = watched(viewport={"width": width, "height": 1000})
+        page.page.add_init_script(
+            """window.labels = [];
+            CanvasRenderingContext2D.prototype.fillText = (text) => window.labels.push(String(text));"""
+        )
+        page.open((tmp_path / "latest" / "report.html").resolve())
+        labels = page.page.evaluate("window.labels")
+        first_words |= {label.split()[0].rstrip("…") for label in labels if label.startswith(("pa", "cl"))}
+    assert first_words == {"partition", "clock-skew"}
