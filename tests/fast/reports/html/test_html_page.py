@@ -326,3 +326,9 @@ def test_outcome_colours_are_distinct_under_colour_blindness(theme: str, vision:
     for first, other in itertools.combinations(("ok", "fail", "info"), 2):
         distance = math.dist(perceive(colours[first], vision), perceive(colours[other], vision))
         assert distance >= 40, f"{first} and {other}"
+
+
+@pytest.mark.parametrize("theme", ["light", "dark"])
+def test_failed_operations_are_not_red_like_anomalies(theme: str) -> None:
+    red, _, blue = to_linear_rgb(read_themes()[theme]["fail"])
+    assert red < 1.5 * blue
