@@ -1,13 +1,6 @@
 """Decides which findings of a store are new. The decision depends only on the records and `known.toml`.
 
-| state | rule |
-|---|---|
-| new | fails in the newest nightly run, and not in the previous 29; or it was resolved (a *regression*) |
-| open | failed before, and is neither known nor resolved |
-| flaky | open, and since it began some runs of the same plan passed |
-| known | listed in `known.toml`; or *expected*: not guaranteed, or required by the nightly file |
-| resolved | failed before, but not in the last 10 nightly runs that tested it |
-| untested | in the newest nightly run, most runs of a plan have no verdict, or none finds the expected anomaly |
+docs/reference/exit-codes.md defines each state, under "States of a finding".
 
 Dates without runs are ignored, so a weekend does not make a finding new.
 

@@ -1,33 +1,11 @@
 """The faults and client operations that a plan can list explicitly.
 
-    [[faults]]
-    kind = "partition"
-    at_s = 1.25                      # from the beginning of the main phase; or, instead:
-    after = {event = "acknowledged", node = "leader", count = 2, delay_s = 0.05}
-    duration_s = 0.3                 # from when it took effect; if omitted, until the final heal
-    target = "leader"                # resolved when it fires; or names: "n1,n2"; or one program: "leader:sentinel"
-
-    [[operations]]
-    at_s = 0.5
-    worker = 0
-    f = "write"
-    key = "k1"
-    value = 7
-
-A trigger can wait for these events:
-
-- an event that the system writes to its logs: "elected", "deposed", ...
-- a disk call that a node is about to make: "append", "sync", "write", "rename", "remove", "truncate"
-- a message that a node is about to send ("send") or has sent ("sent")
-- "acknowledged": a client has learned that its operation succeeded
+docs/reference/plans.md describes the format, under "Listed faults", "Triggers" and "Listed operations".
 
 At a disk or message event, a kill, a power loss or a partition with explicit `links` takes effect at once. A kill at
 "sync" falls between an append and its fsync; a partition at "send" drops that very message.
 
-A fault at one of FILE_SYSCALLS is a crash point. These work on real servers, too:
-
-    after = {event = "rename", file = "snapshot-#", when = "after"}
-    after = {event = "create", phase = "start"}   # only while a server restarts; another fault must cause that
+A fault at one of FILE_SYSCALLS is a crash point. These work on real servers, too.
 
 Faults that follow each other in the list and name the same `scenario` are timed by the system's progress, not by the
 clock:
@@ -144,7 +122,7 @@ class Trigger(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fi
     """An event that triggers a fault, instead of a fixed time.
 
     Attributes:
-        event: See the module docstring.
+        event: What to wait for. See "Triggers" in docs/reference/plans.md.
         node: Where it must happen: a node's name, "leader", or "" for any node.
         count: Fire on the nth matching event from the fault's `at_s` on (1 = first).
         delay_s: Seconds between that event and the fault.

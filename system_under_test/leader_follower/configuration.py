@@ -3,26 +3,8 @@
 >>> Configuration.from_options("n2", ("n1", "n2", "n3"), {"replication": "sync"}).acknowledgements(5)
 5
 
-The options:
-
-- `replication`: who must store a write before it is committed and acknowledged: all nodes (`sync`), a majority
-  (`quorum`) or only the leader (`async`).
-- `election`: `raft`, `paxos` (single-decree Paxos decides each generation's leader), or `none`: the first node is
-  always the leader.
-- `lease`: whether followers promise the leader not to elect another for `lease_ms`, on the clock named. The leader
-  trusts that promise for a shorter time, so that it still holds if every clock is wrong by `drift_ppm`.
-- `read`: in which mode the clients of the harness read; see `reads.py`. `max_lag_ms` is for the `bounded` mode.
-- `members`: the initial members, comma-separated; the other nodes wait to be added. Empty: all.
-- `fencing`: whether a node rejects replication messages of an older generation, and writes of clients that know of a
-  newer one (`fencing.py`). Without it, followers accept a deposed leader's entries, which overwrite its successor's.
-- `fsync`: when the log is synced: before every acknowledgement (`always`), every `fsync_interval_ms` (`interval`), or
-  whenever the operating system does it (`never`). Generation and vote are always synced, since elections need that.
-- `wait_ms`: how long a client's request may wait inside the node before it is rejected.
-- `snapshot_entries`: applied entries between snapshots; 0: no snapshots. `segment_bytes`: size of a log segment.
-- `autopilot_ms`: how long a member may be silent before the leader itself removes it; 0: no autopilot (`autopilot.py`).
-- `forward`: whether followers pass writes on to the leader instead of rejecting them with its name (`forwarding.py`).
-- `exactly_once`: whether clients retry an indeterminate write. Nodes always deduplicate requests (`sessions.py`).
-- `bug`: comma-separated names of seeded bugs (`bugs.py`).
+docs/reference/systems.md lists the options, and docs/explanation/leader-follower.md shows their effects.
+`fsync` applies only to the log: the generation and the vote are always synced, since elections need that.
 """
 
 from __future__ import annotations

@@ -1,20 +1,6 @@
 """Reads the file that describes a nightly run: many configurations under many faults, each with several seeds.
 
-    runs = 3                                    # seeds of each configuration under each fault
-    faults = [["partition"], ["kill"]]          # for configurations without a `nemesis` of their own
-    plan = { time_limit_s = 10 }                # what all configurations have in common
-    [[configurations]]
-    options = { replication = "quorum" }
-    [[configurations]]
-    options = { replication = "async" }
-    expect = "shows"                            # or "holds"; the default is "may break"
-    finds = ["lost-write"]
-    [[configurations]]
-    name = "cache"                              # by default the plan's file, and the settings that are changed here
-    plan = "valkey.toml"                        # a plan file; any `plan` may be a file name
-    [[hunts]]                                   # after the runs; the shards divide the hunt's runs
-    time_limit_s = 600
-    plan = { system = "etcd" }
+docs/how-to/nightly-runs.md describes the format.
 
 A plan file describes a nightly run, too: one configuration, one run.
 """
