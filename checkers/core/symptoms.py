@@ -8,16 +8,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Final, Protocol, runtime_checkable
 
-import numpy as np
 from msgspec.structs import replace
 
-from splitbrain.base.deadline import DeadlineExceeded, check_deadline, deadline_after
+from splitbrain.base.deadline import DeadlineExceeded, deadline_after
 from splitbrain.checkers.core.calls import Call
 from splitbrain.checkers.core.other_keys import find_other_keys_values
 from splitbrain.checkers.core.protocol import VERIFICATION_HARD_LIMIT, Budget, Checker
 from splitbrain.checkers.core.recheck import CheckerWrapper
 from splitbrain.history import History, Operations
-from splitbrain.history.operations import Interner
 from splitbrain.verdicts.verdict import Symptom, Verdict
 
 ROWS_MAX: Final = 200_000
@@ -54,14 +52,7 @@ def with_symptoms(history: History, verdict: Verdict, checker: Checker | None, b
 
 def read_calls_by_key(operations: Operations, keys: Iterable[Any]) -> Iterator[list[Call]]:
     """Yield the calls on each of these keys, up to ROWS_MAX calls in all."""
-    codes = {Interner.token(key): code for code, key in enumerate(operations.keys)}
-    rows_left = ROWS_MAX
-    for token in dict.fromkeys(map(Interner.token, keys)):
-        check_deadline()
-        rows = np.flatnonzero(operations.key == codes[token]).tolist() if token in codes else []
-        rows_left -= len(rows)
-        if rows_left < 0:
-            return
+    for rows in operations.find_rows_by_key(keys, ROWS_MAX):
         yield [read_call(operations, row) for row in rows]
 
 

@@ -19,9 +19,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
 import msgspec
-import numpy as np
 
-from splitbrain.base.deadline import check_deadline
 from splitbrain.history import History, Operations
 from splitbrain.history.op import AUDITING, LEADER_SEEN, OBSERVATIONS, Op
 from splitbrain.history.operations import Interner
@@ -138,15 +136,8 @@ def find_first_fault(history: History, kind: AnomalyKind) -> Op | None:
 
 def read_calls_by_key(operations: Operations, keys: Iterable[Any]) -> Iterator[list[ClientCall]]:
     """Yield the operations on each of these keys, up to ROWS_MAX operations in all."""
-    codes = {Interner.token(key): code for code, key in enumerate(operations.keys)}
-    rows_left = ROWS_MAX
-    for token in dict.fromkeys(map(Interner.token, keys)):
-        check_deadline()
-        rows = np.flatnonzero(operations.key == codes[token]) if token in codes else ()
-        rows_left -= len(rows)
-        if rows_left < 0:
-            return
-        yield [read_call(operations, int(row)) for row in rows]
+    for rows in operations.find_rows_by_key(keys, ROWS_MAX):
+        yield [read_call(operations, row) for row in rows]
 
 
 def sort_calls(calls: Iterable[ClientCall]) -> tuple[ClientCall, ...]:

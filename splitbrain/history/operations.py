@@ -6,7 +6,7 @@ Events are ordered by their index in the history. An operation without a definit
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import count
 from types import NoneType
@@ -124,6 +124,18 @@ class Operations:
     def find_invoked(self, first_index: int, last_index: int) -> slice:
         """Return the rows that were invoked from one event to another, inclusive."""
         return slice(int(self.invoke.searchsorted(first_index)), int(self.invoke.searchsorted(last_index, "right")))
+
+    def find_rows_by_key(self, keys: Iterable[Any], rows_max: int) -> Iterator[list[int]]:
+        """Yield the rows of each distinct key, up to `rows_max` rows in all."""
+        codes = {Interner.token(key): code for code, key in enumerate(self.keys)}
+        rows_left = rows_max
+        for token in dict.fromkeys(map(Interner.token, keys)):
+            check_deadline()
+            rows = np.flatnonzero(self.key == codes[token]).tolist() if token in codes else []
+            rows_left -= len(rows)
+            if rows_left < 0:
+                return
+            yield rows
 
     def count_overlaps(self, ends: NDArray[np.int64], intervals: Sequence[tuple[int, int]]) -> NDArray[np.intp]:
         """Count for each row the intervals that it overlaps.
