@@ -160,11 +160,16 @@ def _find_typed(args: argparse.Namespace, names: Iterable[str]) -> dict[str, Any
 
 
 def _choose_seed(*, is_shard: bool) -> int:
+    if is_shard:  # shards divide one range of seeds, so they must not each choose their own
+        return read_seed_variable(default=1)
+    return read_seed_variable(default=secrets.randbelow(1_000_000) + 1)
+
+
+def read_seed_variable(default: int) -> int:
+    """Return $SPLITBRAIN_SEED, or the default if it is not set."""
     text = os.environ.get("SPLITBRAIN_SEED", "")
-    if not text and is_shard:  # shards divide one range of seeds, so they must not each choose their own
-        return 1
     if not text:
-        return secrets.randbelow(1_000_000) + 1
+        return default
     try:
         return int(text)
     except ValueError as error:

@@ -7,7 +7,6 @@ A plan file describes a nightly run, too: one configuration, one run.
 
 from __future__ import annotations
 
-import os
 import re
 import textwrap
 from collections.abc import Callable, Iterator, Sequence
@@ -19,7 +18,7 @@ from typing import Annotated, Any, Final, get_args
 import msgspec
 
 from splitbrain.archive.record import Expect, name_faults
-from splitbrain.base.errors import PlanError, UsageError, find_closest_name
+from splitbrain.base.errors import PlanError, find_closest_name
 from splitbrain.base.memory import read_bounded
 from splitbrain.base.system_files import short_name
 from splitbrain.checkers.core.kinds import COMMON_KINDS
@@ -44,14 +43,8 @@ SHORT_VALUE: Final = re.compile(r"[\w.,@:/-]{1,30}")
 
 
 def first_seed(day: date) -> int:
-    """Return the first seed of a nightly run: $SPLITBRAIN_SEED, or else a number derived from the date."""
-    text = os.environ.get("SPLITBRAIN_SEED", "")
-    if not text:
-        return day.toordinal() * SEEDS_PER_NIGHTLY
-    try:
-        return int(text)
-    except ValueError as error:
-        raise UsageError(f"SPLITBRAIN_SEED must be a whole number, not {text!r}.") from error
+    """Derive the default first seed of a nightly run from its date."""
+    return day.toordinal() * SEEDS_PER_NIGHTLY
 
 
 class NightlyHunt(HuntOptions, frozen=True, forbid_unknown_fields=True, kw_only=True):
