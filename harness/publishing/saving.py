@@ -31,7 +31,6 @@ from splitbrain.harness.publishing.counterexamples import (
 from splitbrain.verdicts.result import Result
 
 if TYPE_CHECKING:
-    from splitbrain.archive.record import Record
     from splitbrain.harness.planning.test import Test
     from splitbrain.harness.runs.finished import FinishedRun
     from splitbrain.reports.counterexample import Counterexample
@@ -43,7 +42,6 @@ class SavedRun:
 
     Attributes:
         result: What `verdict.json` holds: the result without certificates.
-        record: Its entry in the store's index.
         failure: If the run would pass but its reports could not be written, a sentence that says so; else "". Commands
             then exit with 255, because CI must not pass without its reports.
     """
@@ -51,7 +49,6 @@ class SavedRun:
     run: Run
     result: Result
     counterexample: Counterexample
-    record: Record
     failure: str = ""
 
 
@@ -76,7 +73,7 @@ def save_run(finished: FinishedRun, store: Path, *, index: bool = True) -> Saved
         index: Whether to add the record to the store's index. A campaign does that itself, in one process.
 
     Returns:
-        The run's directory in the store, with its result, counterexample and index record.
+        The run's directory in the store, with its result and counterexample.
 
     Raises:
         StoreError: A run cannot be moved from its scratch directory into the store.
@@ -101,7 +98,7 @@ def save_run(finished: FinishedRun, store: Path, *, index: bool = True) -> Saved
     if result.exit_code == 0 and not run.report_path.is_file():
         path = run.destination or run.path
         failure = f"The run is valid, but its reports are missing. To write them: splitbrain check {path}"
-    return SavedRun(run=run, result=result, counterexample=counterexample, record=record, failure=failure)
+    return SavedRun(run=run, result=result, counterexample=counterexample, failure=failure)
 
 
 def _write_verdict_first(run: Run, result: Result) -> None:

@@ -1,7 +1,7 @@
 """Runs a shell command that the user wrote, and that may leave a background process, such as a server that it restarts.
 
     with ShellCommand("kubectl apply -f chaos.yaml") as command:
-        status = command.wait(30.0)
+        status = command.process.wait(30.0)
 
 The command has its own session, so Ctrl-C does not reach it. Its output goes to an anonymous temporary file, because a
 pipe would stay open as long as any program that it has started.
@@ -74,12 +74,6 @@ class ShellCommand:
                 commands.run(["/bin/sh", "-c", KILL_SESSION, "kill", str(self.process.pid)])
             self.process.wait()
         self._output.close()
-
-    def wait(self, timeout_s: float) -> int | None:
-        """Return its exit status; None if it is still running after the timeout."""
-        with suppress(subprocess.TimeoutExpired):
-            return self.process.wait(timeout_s)
-        return None
 
     def read_output(self) -> str:
         """Return the end of what it has printed."""

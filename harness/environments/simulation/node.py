@@ -406,7 +406,6 @@ class SimMachine:
         self.random = process.random
         self.monotonic_ns: Callable[[], int] = node.monotonic.now_ns
         self.wall_ns: Callable[[], int] = node.clock.wall_ns
-        self._node = node
         self._process = process
 
     def log(self, message: str) -> None:

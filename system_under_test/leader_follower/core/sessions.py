@@ -42,8 +42,7 @@ class CommandResult(NamedTuple):
 class SessionTable:
     """Each session's last request number and result, least recently used first."""
 
-    def __init__(self, capacity: int = SESSIONS_MAX) -> None:
-        self._capacity = capacity
+    def __init__(self) -> None:
         self._last_requests: dict[int, tuple[int, CommandResult | None]] = {}
 
     def __len__(self) -> int:
@@ -52,7 +51,7 @@ class SessionTable:
     def open(self, session: int) -> None:
         """Open a session, and evict the least recently used one if the table is full."""
         self._last_requests[session] = (0, None)
-        if len(self._last_requests) > self._capacity:
+        if len(self._last_requests) > SESSIONS_MAX:
             least_recently_used = next(iter(self._last_requests))
             del self._last_requests[least_recently_used]
 

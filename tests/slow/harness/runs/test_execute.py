@@ -164,7 +164,7 @@ def test_a_run_from_a_scratch_directory_is_kept_like_one_of_the_command(tmp_path
     other = tmp_path / "command" / "latest"
     assert {path.name for path in kept.run.path.iterdir()} == {path.name for path in other.iterdir()}
     assert kept.run.file("verdict.json").read_bytes() == (other / "verdict.json").read_bytes()
-    assert [record.run for record in index.read(tmp_path / "python")] == [kept.record.run]
+    assert [tmp_path / "python" / record.run for record in index.read(tmp_path / "python")] == [kept.run.path]
 
 
 def test_a_failed_run_ends_the_tasks_of_its_faults_before_the_cluster_is_torn_down(tmp_path, monkeypatch):
