@@ -113,4 +113,5 @@ def test_the_cleanup_reaches_an_unnamed_shard_while_a_named_node_is_down(servers
     servers["n2"].execute_command.side_effect = ["cluster_state:ok", "b inner-n2:1@2 myself,master", slots]
     with pytest.raises(Disconnected):
         store.clients.remove(MEMBERS)
+    servers["n2"].pipeline().delete.assert_any_call(KEY)
     servers["n3"].pipeline().delete.assert_any_call(KEY)

@@ -10,7 +10,7 @@ from contextlib import suppress
 from unittest.mock import AsyncMock, MagicMock, Mock
 
 import pytest
-from redis import RedisError, exceptions
+from redis import exceptions
 
 from splitbrain.base import registry, shutdown
 from splitbrain.base.errors import PlanError, PluginImportError, SetupError, UndoError
@@ -313,14 +313,6 @@ def test_old_data_that_cannot_be_removed_does_not_fail_the_next_run(monkeypatch,
         asyncio.run(clients.begin_run(CLUSTER, {}, deadline_s=0))
         asyncio.run(clients.close_clients())
     assert not shutdown.leftovers
-
-
-def test_redis_keys_are_removed_beyond_a_node_that_is_down() -> None:
-    clients = find_url_clients({"client": "redis://db"})
-    clients._delete_keys = Mock(side_effect=[RedisError, None])
-    with pytest.raises(RedisError):
-        clients.remove(Mock(nodes=["down", "up"]))
-    clients._delete_keys.assert_called_with("up")
 
 
 @pytest.mark.parametrize(
