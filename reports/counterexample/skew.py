@@ -96,10 +96,12 @@ class NodeClocks:
     Attributes:
         periods: By node; none for a node whose clock was always right.
         anchors_ns: The sorted times of events to which servers may have reacted.
+        true_stamps_ns: By node, the timestamp of a line that other evidence places before the first fault.
     """
 
     periods: Mapping[str, Sequence[_Period]] = field(default_factory=dict)
     anchors_ns: Sequence[int] = ()
+    true_stamps_ns: Mapping[str, int] = field(default_factory=dict)
 
     def with_anchors(self, times_ns: Iterable[int]) -> NodeClocks:
         """Add the times of further events."""
@@ -112,6 +114,10 @@ class NodeClocks:
             return [CorrectedTime(stamp_ns) for stamp_ns in stamps_ns]
         lines = _list_candidates(self.periods[node], stamps_ns)
         _rule_out_by_order(lines)
+        if (true_ns := self.true_stamps_ns.get(node)) is not None and true_ns in stamps_ns:
+            position = stamps_ns.index(true_ns)
+            lines[position] = _keep_between(lines[position], true_ns, true_ns)
+            _rule_out_by_order(lines)
 
         times = []
         previous_ns = -math.inf

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 from functools import partial
 from itertools import pairwise
 from pathlib import Path
@@ -90,11 +91,12 @@ def read_run_contents(
     logs = index_logs(run.path / "nodes", origin)
     read_with = partial(read_events, logs, patterns or COMMON_EVENTS, _find_error_lines(result))
     events = read_with(clocks)
+    seen = [] if history is None else backdate_takeovers(find_seen_leaders(history.fault_events), history)
     if any(event.is_time_ambiguous for event in events):  # the other events help to place these
+        clocks = replace(clocks, true_stamps_ns=_find_initial_elections(read_with(NO_SKEW), seen))
         clocks = clocks.with_anchors(event.time_ns for event in events if not event.is_time_ambiguous)
         events = read_with(clocks)
     if history is not None:
-        seen = backdate_takeovers(find_seen_leaders(history.fault_events), history)
         # A log does not say of which shard a node is the leader.
         if any(event.shard for event in seen) or not (patterns or _confirms_failovers(events, seen)):
             events = [event for event in events if event.kind not in ("elected", "deposed", "following")]
@@ -113,6 +115,16 @@ def read_run_contents(
         exits=() if servers is None else servers.exits or (),
     )
     return RunContents(sources=sources, history_error=history_error, logs=logs, origin=origin, clocks=clocks)
+
+
+def _find_initial_elections(uncorrected: list[LogEvent], seen: list[LogEvent]) -> dict[str, int]:
+    """Return the timestamp of the first election of each initial leader. No clock was skewed yet."""
+    leaders = {event.node for event in seen if event.time_ns < 0}
+    stamps_ns: dict[str, int] = {}
+    for event in sorted(uncorrected, key=lambda event: event.log.line if event.log else 0):
+        if event.kind == "elected" and event.node in leaders and event.time_ns < 0:
+            stamps_ns.setdefault(event.node, event.time_ns)
+    return stamps_ns
 
 
 def _confirms_failovers(logged: list[LogEvent], seen: list[LogEvent]) -> bool:

@@ -2,11 +2,16 @@
 
 import random
 
+import msgspec
 import pytest
+from msgspec.structs import replace
 
+from splitbrain.archive.store import Run
 from splitbrain.history import Header, History
-from splitbrain.history.op import NEMESIS, Op
+from splitbrain.history.op import LEADER_SEEN, NEMESIS, Op
 from splitbrain.reports.counterexample.skew import read_node_clocks
+from splitbrain.reports.counterexample.stored import read_run_contents
+from tests.support.synthetic_runs import result_of
 
 SECOND = 1_000_000_000
 OFFSETS_S = {
@@ -22,7 +27,7 @@ OFFSETS_S = {
 """The offset of n1's clock at each time between 5 s and 9 s."""
 
 
-def make_clocks(offset_s, *, is_measured=True, is_healed=True):
+def make_history(offset_s, *, is_measured=True, is_healed=True):
     fault = {"fault": "clock-skew-1", "nodes": ["n1"]}
     injected = {"clocks_ms": {"n1": [1000 * offset_s(5), 1000 * offset_s(5.3)]}} if is_measured else {}
     healed = {"clocks_ms": {"n1": [1000 * offset_s(9), 0]}} if is_measured else {}
@@ -34,7 +39,11 @@ def make_clocks(offset_s, *, is_measured=True, is_healed=True):
         events.append(
             Op(index=len(events), time=time_ns, process=NEMESIS, type=outcome, f=f"{verb}-clock-skew", value=value)
         )
-    return read_node_clocks(History(Header(splitbrain=1, model="register"), events), 20 * SECOND)
+    return History(Header(splitbrain=1, model="register"), events)
+
+
+def make_clocks(offset_s, **options):
+    return read_node_clocks(make_history(offset_s, **options), 20 * SECOND)
 
 
 @pytest.mark.parametrize("name", OFFSETS_S)
@@ -73,3 +82,18 @@ def test_without_a_measurement_only_the_lines_of_that_node_are_marked():
 def test_the_times_under_a_fault_that_was_never_healed_are_marked():
     [time] = make_clocks(OFFSETS_S["fast"], is_healed=False).correct("n1", [8 * SECOND])
     assert time.is_ambiguous
+
+
+def test_the_initial_election_stays_before_the_run_although_the_skew_would_match_a_later_one(tmp_path):
+    """n1 is elected at -0.25 s. Its clock, set back by 7 s, shows the same time when n2 is elected."""
+    history = make_history(lambda _: -7)
+    leader = Op(process=NEMESIS, type="info", f=LEADER_SEEN, time=0, value={"node": "n1", "known_by": "status"})
+    events = [replace(event, index=index) for index, event in enumerate([leader, *history.events])]
+    (tmp_path / "history.jsonl").write_bytes(msgspec.json.Encoder().encode_lines([history.header, *events]))
+    (tmp_path / "log.jsonl").write_text('{"event": "history", "at": "2027-01-01T00:01:00Z", "clock_ns": 0}')
+    for node, stamp in [("n1", "00:59.750"), ("n2", "01:06.750")]:
+        (tmp_path / "nodes" / node).mkdir(parents=True)
+        (tmp_path / "nodes" / node / "server.log").write_text(f"2027-01-01T00:{stamp}Z elected\n")
+    result = result_of(history, plan={"on": "docker"})
+    elections = read_run_contents(Run(tmp_path), result, {"elected": "elected"}).sources.events
+    assert [(event.node, round(event.time_ns / SECOND, 2)) for event in elections] == [("n1", -0.25), ("n2", 6.75)]
