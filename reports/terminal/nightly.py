@@ -23,8 +23,10 @@ def format_nightly_summary(summary: NightlySummary) -> str:
             rows.append(("", f"why: {entry.why}"))
         if entry.reproduce:
             rows.append(("reproduce", entry.reproduce))
+        if entry.first.is_error:
+            rows.append(("logs", sanitize(str(Path(summary.store, entry.run)))))
     for combination in summary.combinations():
-        if combination.result == "error":
+        if combination.result == "error" and not any(finding.is_error for finding in combination.findings):
             crash = combination.crashed[0]
             rows += [("error", sanitize(crash.reason, TEXT_LIMIT)), ("", describe_configuration(crash))]
             rows.append(("logs", sanitize(str(Path(summary.store, crash.run)))))

@@ -27,7 +27,7 @@ from splitbrain.archive.record import (
     finding_id,
     format_settings,
 )
-from splitbrain.verdicts.verdict import are_enough_decided
+from splitbrain.verdicts.verdict import FAILED, are_enough_decided
 
 State = Literal["new", "open", "flaky", "untested", "resolved", "known"]
 STATES: Final[tuple[State, ...]] = ("new", "open", "flaky", "untested", "resolved", "known")
@@ -77,10 +77,17 @@ class TriagedFinding:
     has_returned: bool = False
 
     @property
+    def is_error(self) -> bool:
+        """Whether a plan is untested because the harness or the infrastructure failed."""
+        return self.state == "untested" and self.example.outcome in FAILED
+
+    @property
     def word(self) -> str:
         """Its state as it is shown."""
         if self.state == "known" and self.is_expected:
             return "expected"
+        if self.is_error:
+            return "error"
         return "regression" if self.state == "new" and self.has_returned else self.state
 
     @property

@@ -516,6 +516,8 @@ def read_fields(path: Path) -> dict[str, Any]:
     try:
         decode = msgspec.toml.decode if path.suffix == ".toml" else msgspec.json.decode
         fields = decode(raw, type=dict[str, Any])
+        if "configurations" in fields or "hunts" in fields:
+            raise PlanError(f"{path} is a nightly file, not a plan. Run it with `splitbrain nightly`.")
         _reject_lists_in_options(fields, path)
         msgspec.convert(fields, Plan)
     except (msgspec.MsgspecError, ValueError, RecursionError) as error:

@@ -79,10 +79,11 @@ def _summarize_nightly(
         counterexample = records.read_counterexample(Run(store / run))
         if counterexample is not None:
             counterexamples[run] = counterexample
+    reported_errors = {finding.example.reason for finding in triaged.findings if finding.is_error}
     return NightlySummary(
         nightly=nightly,
         triage=triaged,
-        problems=problems,
+        problems=[problem for problem in problems if problem.detail not in reported_errors],
         counterexamples=counterexamples,
         hunt_runs=hunt_runs,
         fail_on=options.fail_on,
