@@ -99,6 +99,7 @@ LEADER_BACK: Final = Skew("leader", -1)
 SKEWS: Final = (
     LEADER_BACK,
     Skew("followers", 1),
+    Skew("followers", 1),  # twice, because the first failover gives LEADER_BACK a second attempt
     Skew("leader", 1, comes_first=True),
     Skew("followers", -1, comes_first=True),
     Skew(),  # skew may prevent the election, as it does in Redis Sentinel

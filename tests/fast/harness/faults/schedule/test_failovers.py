@@ -136,8 +136,9 @@ def test_no_fault_waits_for_the_successor_of_a_fixed_leader(keeps_data):
 
 def test_a_lagging_follower_returns_only_once_the_leader_is_isolated(tmp_path):
     faults = execute(prepare_test(SHORT), tmp_path).result.faults
-    _, lag, isolation, *_ = [fault for fault in faults if fault.kind == "partition"]
-    assert (lag.roles, isolation.roles) == (("follower",), ("leader",))
+    first, lag, isolation, *_ = [fault for fault in faults if fault.kind == "partition"]
+    role = "old-leader" if lag.nodes == first.nodes else "follower"
+    assert (lag.roles, isolation.roles) == ((role,), ("leader",))
     assert isolation.start_ns < lag.stop_ns < isolation.stop_ns
     assert lag.proven
     assert isolation.proven
