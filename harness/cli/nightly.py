@@ -36,7 +36,6 @@ from splitbrain.harness.campaigns.options import WHOLE, Shard, add_campaign_opti
 from splitbrain.harness.campaigns.runner import Campaign, announce, run_campaign
 from splitbrain.harness.campaigns.tally import CampaignResult
 from splitbrain.harness.cli import plan_arguments
-from splitbrain.harness.cli.plan_arguments import read_seed_variable
 from splitbrain.harness.cli.subject import allow_system_file
 from splitbrain.harness.planning.selection import select
 from splitbrain.harness.runs.preparation import enter_namespace, prepare_test, require_available
@@ -81,7 +80,7 @@ def main(argv: Sequence[str]) -> int:
     args.known = args.known or find_known_file(args.file)
     read_known_findings(args.known)  # reject a broken file now, not after hours of runs
     nightly = read_nightly(args.file)
-    seed = read_seed_variable(default=first_seed(clock.utc_now().date()))
+    seed = plan_arguments.read_seed_variable(default=first_seed(clock.utc_now().date()))
     configurations = parse_configurations(nightly, args.file.parent, rest, seed)
     hunt_configurations = []
     for hunt_options in nightly.hunts:

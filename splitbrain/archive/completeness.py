@@ -43,6 +43,7 @@ class NightlyProblem:
         detail: A sentence about what is missing, or what to do.
         job: The name of the job that it belongs to; "" if that is not there.
         exit_code: The summary's exit code is at least as urgent as this.
+        record: That of an unfinished run, if it left one.
     """
 
     state: Literal["missing", "unfinished", "damaged", "stale", "failed"]
@@ -50,6 +51,7 @@ class NightlyProblem:
     detail: str
     job: str = ""
     exit_code: Literal[1, 2, 255] = 2
+    record: Record | None = None
 
     @property
     def clause(self) -> str:
@@ -272,7 +274,7 @@ def _need_intact_runs(evidence: NightlyEvidence) -> Iterator[NightlyProblem]:
                 )
                 continue
             if unfinished:
-                yield NightlyProblem("unfinished", f"run {run.path}", unfinished, job=job.name)
+                yield NightlyProblem("unfinished", f"run {run.path}", unfinished, job=job.name, record=records[0])
 
 
 def _explain_unfinished(run: Run, records: Sequence[Record]) -> str:

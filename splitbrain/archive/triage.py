@@ -44,7 +44,7 @@ class TriagedFinding:
     """A finding with its state.
 
     Attributes:
-        state: See the module docstring.
+        state: See docs/reference/exit-codes.md.
         configuration, fault: Where it was found.
         anomaly: What was found; "" for an untested combination.
         headline: The finding in a few words.
@@ -298,7 +298,7 @@ def _triage_untested(series: _RunSeries, nightlies: Sequence[str]) -> TriagedFin
     headline = "Too little coverage to rule out other anomalies" if example.findings else example.headline
     variants = _name_variants(untested, series.runs[newest])
     reason = example.reason
-    if example.finds:
+    if example.finds and example.outcome not in FAILED:
         headline = "The expected anomaly was not found"
         reason = f"No run showed {' or '.join(example.finds)}. {reason}".rstrip()
     why = f"With {variants}: {reason}" if variants else reason

@@ -56,7 +56,7 @@ class NightlyHunt(HuntOptions, frozen=True, forbid_unknown_fields=True, kw_only=
 
 
 class NightlyFile(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The content of the file; see the module docstring."""
+    """The content of the file; see docs/how-to/nightly-runs.md."""
 
     configurations: tuple[dict[str, Any], ...] = ()
     runs: Annotated[int, msgspec.Meta(ge=1, le=SEEDS_PER_NIGHTLY)] = 1

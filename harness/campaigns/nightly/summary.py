@@ -79,11 +79,10 @@ def _summarize_nightly(
         counterexample = records.read_counterexample(Run(store / run))
         if counterexample is not None:
             counterexamples[run] = counterexample
-    reported_errors = {finding.example.reason for finding in triaged.findings if finding.is_error}
     return NightlySummary(
         nightly=nightly,
         triage=triaged,
-        problems=[problem for problem in problems if problem.detail not in reported_errors],
+        problems=[problem for problem in problems if not _is_reported_as_error(problem, triaged)],
         counterexamples=counterexamples,
         hunt_runs=hunt_runs,
         fail_on=options.fail_on,
@@ -91,6 +90,14 @@ def _summarize_nightly(
         url=options.store_url,
         known=str(options.known),
     )
+
+
+def _is_reported_as_error(problem: NightlyProblem, triaged: Triage) -> bool:
+    """Whether the problem is a failed run whose configuration already has an entry for the same error."""
+    if problem.record is None:
+        return False
+    errors = [finding.example for finding in triaged.findings if finding.is_error]
+    return any(error.combination == problem.record.combination and error.reason == problem.detail for error in errors)
 
 
 def _find_hunt_runs(store: Path, triaged: Triage) -> dict[tuple[str, str], str]:

@@ -74,19 +74,20 @@ def test_repeating_a_file_with_other_options_replaces_its_failures(tmp_path, mon
     assert "<failure" not in Path("store/nights/latest.xml").read_text()
 
 
-def test_a_configuration_that_cannot_start_is_one_error(tmp_path, monkeypatch, capsys):
+@pytest.mark.parametrize("expectation", ["", 'expect = "shows"\nfinds = ["lost-write"]'])
+def test_a_configuration_that_cannot_start_is_one_error(expectation, tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     plan = (
         'on = "local", nodes = 1, nemesis = [], options = { server = "false {port}", client = "redis://{host}:{port}" }'
     )
-    Path("nightly.toml").write_text(f'runs = 2\n[[configurations]]\nname = "cart"\nplan = {{ {plan} }}')
+    Path("nightly.toml").write_text(f'runs = 2\n[[configurations]]\nname = "cart"\nplan = {{ {plan} }}\n{expectation}')
     assert main(["nightly", "nightly.toml", "--jobs", "1", "--store", "store"]) == 2
     _, summary = capsys.readouterr().out.split("INCOMPLETE ?  1 configuration: 1 error\n")
     labels = [line.split()[0] for line in summary.splitlines() if line]
     assert [label for label in labels if label in ("unfinished", "untested", "error", "logs")] == ["error", "logs"]
     [case] = ElementTree.parse("store/nights/latest.xml").iter("testcase")
     assert case.get("classname") == "cart"
-    assert case.find("error") is not None
+    assert case.find("error").get("message") == "error: The run failed"
 
 
 def test_run_names_the_command_for_a_nightly_file(tmp_path, capsys):
