@@ -71,8 +71,7 @@ def list_facts(result: Result) -> list[str]:
     facts = []
     if "seed" in result.plan:
         facts.append(f"seed {format_name(result.plan['seed'], 24)}")
-    has_started = result.counts.operations or result.faults
-    if has_started and result.duration_ns > 0:
+    if result.has_duration:
         facts.append(format_duration(result.duration_ns))
     return facts
 

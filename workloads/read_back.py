@@ -71,7 +71,7 @@ class PendingRead:
         targets: The nodes left to try in this round. The first is in progress.
         failed: The nodes that failed in this round.
         has_response: Whether any node has responded so far.
-        is_retryable: Whether a node has throttled or aborted it. It is then retried until the time is up.
+        retries_until_deadline: Set once a node has throttled or aborted it. It applies until some node responds.
         due_ns: The end of the pause before this round.
     """
 
@@ -79,7 +79,7 @@ class PendingRead:
     targets: tuple[TargetNode, ...]
     failed: tuple[str, ...] = ()
     has_response: bool = False
-    is_retryable: bool = False
+    retries_until_deadline: bool = False
     round: int = 1
     due_ns: int = 0
 
@@ -143,7 +143,7 @@ class ReadBack:
         target = read.targets[0]
         read = replace(read, targets=read.targets[1:])
         if event.reason in (Reason.THROTTLED, Reason.ABORTED):
-            read = replace(read, is_retryable=True)
+            read = replace(read, retries_until_deadline=True)
         after = self
         if event.type == "ok":
             expected = read.final_read.expected
@@ -185,7 +185,7 @@ class ReadBack:
                 return replace(self._end_read(thread), unresponsive=self.unresponsive | set(to_retry))
         else:
             to_retry = self.nodes  # an unresponsive node may have become the leader
-            keeps_trying = read.is_retryable and now_ns < (self.end_ns or 0)
+            keeps_trying = read.retries_until_deadline and now_ns < (self.end_ns or 0)
             if read.round >= ROUNDS_MAX and not keeps_trying:
                 return replace(self._end_read(thread), no_response_count=self.no_response_count + 1)
         due_ns = now_ns + round(PAUSE_S * 1e9)

@@ -76,7 +76,7 @@ def find_context(
     if example.first_missing is not None:
         end_ns = example.first_missing.response_ns
     if example.audit is not None:
-        end_ns, _ = example.audit
+        end_ns = example.audit.time_ns
     shown = []
     for fault in faults:
         until_healed = fault

@@ -16,7 +16,7 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -35,6 +35,13 @@ CALLS_MAX: Final = 5
 MissingSince = Callable[[ClientCall], int | None]
 """Returns the time in nanoseconds from which reads may miss a write; None to ignore the write."""
 _ONLY_OBSERVED: Final = OBSERVATIONS | {AUDITING, LEADER_SEEN}
+
+
+class AuditStep(NamedTuple):
+    """When an audit found that replicas differ, and the sentence that says so."""
+
+    time_ns: int
+    text: str
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -56,8 +63,7 @@ class AnomalyExample:
         fault: For a slow recovery, the id of the fault that it followed.
         sources: Further changes whose values its reads returned. They are steps, but not part of the witness.
         is_loss: Whether `missed` is known to be permanently lost.
-        audit: If no client saw the anomaly, the time and the sentence of the audit that did. `decisive` is then only
-            the last change of the key.
+        audit: If no client saw the anomaly, the audit that did. `decisive` is then only the last change of the key.
     """
 
     calls: tuple[ClientCall, ...]
@@ -75,12 +81,16 @@ class AnomalyExample:
     fault: str = ""
     sources: tuple[ClientCall, ...] = ()
     is_loss: bool = False
-    audit: tuple[int, str] | None = None
+    audit: AuditStep | None = None
 
     @property
     def shown_calls(self) -> tuple[ClientCall, ...]:
         """The operations that are steps of the counterexample, by time."""
         return sort_calls([*self.calls, *self.sources])
+
+    def is_decisive(self, call: ClientCall) -> bool:
+        """Whether a client saw the anomaly in this operation."""
+        return call is self.decisive and self.audit is None
 
     def ends_before(self, index: int) -> bool:
         """Whether its operations had all begun before this event, and those with a response had received it."""
@@ -89,7 +99,7 @@ class AnomalyExample:
 
 
 def find_audit_example(operations: Operations, anomaly: Anomaly) -> AnomalyExample | None:
-    """Return the last change of a key on which replicas differ; None if there is none, as for digests."""
+    """Return the last change of a key on which replicas differ; None for digests, or if that change failed."""
     index = anomaly.certificate.get("changed_by")
     if not isinstance(index, int) or anomaly.proven_ns is None:
         return None
@@ -97,7 +107,7 @@ def find_audit_example(operations: Operations, anomaly: Anomaly) -> AnomalyExamp
     if not calls or calls[0].status == "fail":
         return None
     difference = sanitize(str(anomaly.certificate.get("difference")), SENTENCE_LIMIT)
-    audit = (anomaly.proven_ns, f"In an audit, {difference}.")
+    audit = AuditStep(anomaly.proven_ns, f"In an audit, {difference}.")
     summary = sanitize(anomaly.sentence, SENTENCE_LIMIT)
     return AnomalyExample(calls=calls, decisive=calls[0], summary=summary, anomaly=anomaly, audit=audit)
 

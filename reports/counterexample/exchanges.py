@@ -61,7 +61,8 @@ def list_disturbed(example: AnomalyExample | None, history: History) -> tuple[st
     disturbed = sorted(_read_disturbed(history), reverse=True)
     total = len(disturbed)
     if example is not None and not example.fault:  # a slow recovery has no particular operation as its cause
-        disturbed = _find_related(disturbed, example, example.decisive.stop_ns or history.last_ns or 0)
+        end_ns = example.audit.time_ns if example.audit else example.decisive.stop_ns
+        disturbed = _find_related(disturbed, example, end_ns or history.last_ns or 0)
     lines = [f"{format_time(each.time_ns)}, {each.text}" for each in sorted(disturbed[:DISTURBED_MAX])]
     if 0 < len(lines) < total:
         lines.append(f"and {total - len(lines):,} more in the history, of which any may be the cause")

@@ -206,7 +206,7 @@ class StepBuilder:
     # ── operations ───────────────────────────────────────────────────────────────────────────────────────────────────
 
     def _draft_operation(self, call: ClientCall) -> _DraftStep:
-        is_decisive = call is self.example.decisive and self.example.audit is None
+        is_decisive = self.example.is_decisive(call)
         ending = self.example.ending if is_decisive else self.example.endings.get(call.index, "")
         return _DraftStep(
             time_ns=self._place_operation_ns(call),
@@ -305,12 +305,12 @@ class StepBuilder:
 
         The first `room` ends get their own lines.
         """
-        last_operation_ns = max(self._place_operation_ns(call) or 0 for call in self.example.calls)
+        end_ns = max(self._place_operation_ns(call) or 0 for call in self.example.calls)
         if self.example.audit is not None:
-            last_operation_ns, _ = self.example.audit
+            end_ns = self.example.audit.time_ns
         drafts = []
         for draft in context:
-            if draft.form != "fault" or draft.stop_ns is None or draft.stop_ns > last_operation_ns:
+            if draft.form != "fault" or draft.stop_ns is None or draft.stop_ns > end_ns:
                 drafts.append(draft)
             elif room > 0:
                 room -= 1

@@ -311,7 +311,7 @@ def _build_operations(
     step_numbers = {step.operation: step.number for step in steps}
     operations = []
     for call in example.shown_calls:
-        is_decisive = call is example.decisive and example.audit is None
+        is_decisive = example.is_decisive(call)
         missing_value = example.value if is_decisive and call.result is not None else ""
         operation = CounterexampleOperation(
             index=call.index,

@@ -234,7 +234,7 @@ def _summarize_load(result: Result) -> str:
     text = format_count(result.counts.operations, "operation") if result.verdicts else "operations not counted"
     if isinstance(result.plan.get("concurrency"), int):
         text = f"{format_count(result.plan['concurrency'], 'client')}, {text}"
-    if result.counts.operations and result.duration_ns > 0:
+    if result.has_duration:
         text += f" in {format_duration(result.duration_ns)}"
     return text
 

@@ -322,8 +322,13 @@ class Result(msgspec.Struct, frozen=True):
         return [gap for requirement in self.requirements for gap in requirement.gaps]
 
     @property
+    def has_duration(self) -> bool:
+        """False for a history without times, and for a run that ended before its first operation or fault."""
+        return self.duration_ns > 0 and bool(self.counts.operations or self.faults)
+
+    @property
     def is_worth_shrinking(self) -> bool:
-        """Whether it is a violation that faults may explain. They cannot if the cluster never started or formed."""
+        """Whether it is a violation that faults may explain. False if the cluster never started or formed."""
         return self.outcome == "violation" and all(gap.rule not in ("start", STANDALONE) for gap in self.gaps)
 
     @property

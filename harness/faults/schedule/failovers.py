@@ -91,6 +91,7 @@ class Skew(NamedTuple):
         """Whether this is a jump that cannot break a lease, because the fault does not cut the leader off.
 
         A leader that can still send renews the lease after the jump. One that can receive learns of its successor.
+        The shape "auto" isolates the target. Kills and pauses have it too.
         """
         return bool(self.sign) and not self.comes_first and fault.partition not in ("auto", FROM_COORDINATORS)
 
@@ -99,7 +100,7 @@ LEADER_BACK: Final = Skew("leader", -1)
 SKEWS: Final = (
     LEADER_BACK,
     Skew("followers", 1),
-    Skew("followers", 1),  # twice, because the first failover gives LEADER_BACK a second attempt
+    Skew("followers", 1),  # listed twice to match LEADER_BACK, which the first failover also uses
     Skew("leader", 1, comes_first=True),
     Skew("followers", -1, comes_first=True),
     Skew(),  # skew may prevent the election, as it does in Redis Sentinel

@@ -18,7 +18,7 @@ def _note_busy_machine(run: RecordedRun) -> Iterator[CoverageGap]:
         if op.f == CPU_LOAD and isinstance(op.value, float) and op.value >= BUSY_FRACTION_HIGH:
             detail = (
                 f"This machine was overloaded: its CPUs were {op.value:.0%} busy."
-                " That alone can cause timeouts and elections, but does not excuse inconsistent data."
+                " That alone can cause timeouts and elections, but a correct system stays consistent under load."
             )
             yield CoverageGap(detail, is_tolerated=True, is_warning=True)
 

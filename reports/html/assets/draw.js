@@ -199,8 +199,8 @@ function drawText(ctx, text, x, y, room, colour, font = SANS) {
   ctx.fillText(text.length <= letters ? text : `${text.slice(0, letters - 1)}…`, x, y);
 }
 
-/** Drops words from the end of a text until it fits. Returns "" if even the first word is too wide. */
-function fitWords(ctx, text, room) {
+/** Draws as many whole words of a text as fit, which may be none. */
+function drawWords(ctx, text, x, y, room, colour) {
   ctx.font = SANS;
   const words = text.split(" ");
   let label = text;
@@ -208,7 +208,7 @@ function fitWords(ctx, text, room) {
     words.pop();
     label = `${words.join(" ")}…`;
   }
-  return words.length ? label : "";
+  if (words.length) drawText(ctx, label, x, y, Infinity, colour);
 }
 
 /** Draws a name into the gutter. A long one keeps its last character, which is often a number. */
@@ -358,8 +358,8 @@ function drawBands(state, ctx) {
     ctx.fillStyle = palette.families[fault.family].tint;
     ctx.fillRect(left, tops.faults, right - left, state.height);
     const textLeft = Math.max(left, gutter, previousRight);
-    const label = fitWords(ctx, faultText(fault), right - textLeft - 6);
-    drawText(ctx, label, textLeft + 4, tops.faults + FAULTS / 2, Infinity, palette["fault-ink"]);
+    const room = right - textLeft - 6;
+    drawWords(ctx, faultText(fault), textLeft + 4, tops.faults + FAULTS / 2, room, palette["fault-ink"]);
     previousRight = Math.max(previousRight, right);
   }
 }

@@ -66,10 +66,9 @@ function drawRole(state, ctx, role, middle) {
     text = "replaced";
   }
   if (role.is_inferred) text += "?";
-  if (role.is_time_ambiguous) text = `~ ${text}`;
+  if (role.is_time_ambiguous) text = `~\u00a0${text}`;
   const textLeft = Math.max(left, gutter);
-  const label = fitWords(ctx, text, right - textLeft - 8);
-  drawText(ctx, label, textLeft + 5, middle + 0.5, Infinity, isLeader ? palette["lead-ink"] : palette.bad);
+  drawWords(ctx, text, textLeft + 5, middle + 0.5, right - textLeft - 8, isLeader ? palette["lead-ink"] : palette.bad);
 }
 
 /** Draws a dashed box for the time when a node is off or paused. */
@@ -86,7 +85,7 @@ function drawDowntime(state, ctx, trouble, middle) {
   ctx.setLineDash([]);
   const textLeft = Math.max(left, gutter);
   const label = { "cut off": "partitioned", off: "down" }[trouble.condition] ?? trouble.condition;
-  drawText(ctx, fitWords(ctx, label, right - textLeft - 8), textLeft + 5, middle + 0.5, Infinity, palette.soft);
+  drawWords(ctx, label, textLeft + 5, middle + 0.5, right - textLeft - 8, palette.soft);
 }
 
 /** Draws the period in which a node ran one version. The version after an upgrade is coloured. */

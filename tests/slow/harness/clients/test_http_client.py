@@ -328,5 +328,5 @@ def test_runs_share_one_leftover_prefix_for_their_preflight_checks(store: Store,
     command += ["--http-read", COUNTER["http_read"], "--http-increment", COUNTER["http_increment"]]
     main([*command, "--runs", "2", "--store", str(tmp_path)])
     prefixes = tuple(name.removeprefix("keys ").removesuffix("*") for name in shutdown.manual_undos)
-    assert len(prefixes) == 3
+    assert len(prefixes) == 3  # one per run, plus the shared one
     assert all(key.startswith(prefixes) for key in store.values)
