@@ -315,6 +315,10 @@ class FaultNemesis:
         self, runner: FaultRunner, cluster_status: ClusterStatus, others: Sequence[FaultRunner]
     ) -> str | None:
         """Return the leader. If the fault needs one and it cannot be known, the nodes take turns standing in for it."""
+        is_electing = cluster_status.is_known and cluster_status.leader is None
+        partitioned = _nodes_targeted_by(other for other in others if other.kind.effect == "partitions")
+        if is_electing and runner.kind.effect == "shifts clocks" and self._leader in partitioned:
+            return self._leader  # the skew belongs to this failover, although its leader has already stepped down
         targeted_fault = replace(runner.context.planned, target=runner.context.target, after=None)
         if cluster_status.is_known or not needs_leader(targeted_fault):
             return cluster_status.leader

@@ -3,6 +3,8 @@
 The fakes have switches that make them ignore commands without an error, as a broken tool on a real node would.
 """
 
+from unittest.mock import AsyncMock
+
 import pytest
 
 from splitbrain.base.errors import PlanError
@@ -14,10 +16,12 @@ from splitbrain.harness.faults.targets import ClusterView
 from splitbrain.harness.products.custom_server import CustomServer
 from splitbrain.history.op import NEMESIS, Op
 from splitbrain.interfaces.protocols import Cluster
+from splitbrain.observations.circumstances import ClusterStatus
 from splitbrain.plan import Plan
 from splitbrain.plan.script import PlannedFault
 from splitbrain.randomness.streams import Streams
 from tests.support import idle_time
+from tests.support.fake_machines import FakeMachines, run_virtual
 from tests.support.oracle.single_faults import SingleFaults
 
 
@@ -322,3 +326,21 @@ def test_without_a_leader_command_an_injection_names_no_role_and_no_phase():
     kill = idle_time.run(nemesis.invoke(Op(process=NEMESIS, f="start-kill", value={"planned": 0})))
     assert kill.value["proven"]
     assert not {"roles", "phase"} & set(kill.value)
+
+
+@pytest.mark.parametrize(("target", "skewed"), [("leader", ["n2"]), ("followers", ["n1", "n3"])])
+def test_the_skew_of_a_failover_keeps_its_targets_after_the_leader_steps_down(target, skewed):
+    faults = [
+        PlannedFault(kind="partition", target="leader", until="served", scenario="1"),
+        PlannedFault(kind="clock-skew", target=target, offset_ms=3000, scenario="1"),
+    ]
+    query_status = AsyncMock(side_effect=[ClusterStatus("n2"), ClusterStatus(None)])
+    nemesis = FaultNemesis(Plan(nodes=3), faults, FakeMachines(), query_status)
+
+    async def inject_both():
+        await nemesis.invoke(Op(process=NEMESIS, f="start-partition", value={"planned": 0}))
+        return await nemesis.invoke(Op(process=NEMESIS, f="start-clock-skew", value={"planned": 1}))
+
+    skew = run_virtual(inject_both())
+    assert skew.type == "ok", skew.error
+    assert skew.value["nodes"] == skewed
