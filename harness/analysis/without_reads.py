@@ -73,7 +73,7 @@ def find_violation(history: History, checkers: Sequence[Checker], budget: Budget
     for checker in checkers:
         verdict = run_checker(history, checker, budget)
         if verdict.answer == "unknown" and budget.spent():
-            raise UndecidedError("the time limit expired; raise --check-timeout")
+            raise UndecidedError("the check was interrupted, or it needs a higher --check-timeout")
         if verdict.answer == "unknown" and verdict.role != "advisory":
             is_decidable = checker.info.checked in ORDER_CHECKS and OK in history.operations.status
             if is_decidable or verdict.counts.get(CHECKER_FAILURES):

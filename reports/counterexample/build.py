@@ -67,12 +67,15 @@ def build_counterexample(result: Result, sources: CounterexampleSources) -> Coun
             summary=sanitize(result.headline, SENTENCE_LIMIT),
             nodes=tuple(nodes.values()),
         )
+    warnings = [sanitize(gap.detail, PARAGRAPH_LIMIT) for gap in result.gaps if gap.is_warning]
+    if result.interrupted and result.outcome == "violation":
+        warnings.append("The run was interrupted, so the checks may have missed other anomalies.")
     counterexample = replace(
         counterexample,
         forced_kills=_list_forced_kills(result, sources),
         guarantees=list_guarantee_rows(result),
         untested=tuple(list_untested(result)),
-        warnings=tuple(sanitize(gap.detail, PARAGRAPH_LIMIT) for gap in result.gaps if gap.is_warning),
+        warnings=tuple(warnings),
     )
     return with_service_names(counterexample)
 

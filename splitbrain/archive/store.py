@@ -176,6 +176,11 @@ class Run:
         Raises:
             UsageError: There is none, or it is malformed.
         """
+        if self.file("plan.json").exists() and not self.file("verdict.json").exists():
+            raise UsageError(
+                f"{self.path}/verdict.json is missing: the run is still in progress, or it was killed."
+                " `splitbrain runs list` lists the finished runs."
+            )
         return self.decode("verdict.json", Result)
 
     def product(self) -> dict[str, str]:

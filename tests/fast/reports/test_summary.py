@@ -5,6 +5,8 @@ from __future__ import annotations
 import msgspec
 import pytest
 
+from splitbrain.reports.counterexample import build_counterexample
+from splitbrain.reports.counterexample.sources import CounterexampleSources
 from splitbrain.reports.summary import (
     describe_outcomes,
     format_fault_name,
@@ -87,3 +89,9 @@ def test_a_run_without_operations_or_faults_has_no_duration() -> None:
     counts = Counts(operations=0, ok=0, fail=0, info=0)
     never_started = result_of(stale_history(), counts=counts, faults=(), duration_ns=52_000)
     assert list_facts(never_started) == ["seed 8842"]
+
+
+def test_a_violation_says_that_its_run_was_interrupted() -> None:
+    result = result_of(stale_history(), outcome="violation", interrupted=True)
+    [warning] = build_counterexample(result, CounterexampleSources()).warnings
+    assert "interrupted" in warning

@@ -96,3 +96,9 @@ def test_the_list_of_runs_counts_failed_operations_too(capsys: Output) -> None:
     counts = Run(make_run(capsys, 1)).result().counts
     assert counts.ok < counts.operations
     assert f" {counts.operations} ops  seed 1" in output_of(capsys, "runs", "list")
+
+
+def test_the_page_of_an_unfinished_run_is_refused_with_the_reason(capsys: Output) -> None:
+    (make_run(capsys, 1) / "verdict.json").unlink()
+    assert main(["show", "--web"]) == 254
+    assert "still in progress" in capsys.readouterr().err
