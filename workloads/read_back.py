@@ -71,7 +71,7 @@ class PendingRead:
         targets: The nodes left to try in this round. The first is in progress.
         failed: The nodes that failed in this round.
         has_response: Whether any node has responded so far.
-        retries_until_deadline: Set once a node has throttled or aborted it. It applies until some node responds.
+        retries_until_deadline: Set once a node has throttled or aborted it. It applies until a read succeeds.
         due_ns: The end of the pause before this round.
     """
 

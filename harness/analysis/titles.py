@@ -38,7 +38,7 @@ SPLIT_BRAIN: Final = AnomalyKind(
 STANDALONE_MISSES_MIN: Final = 10
 STANDALONE_WARNING: Final = CoverageGap(
     "No node returned a key that another node had created. The servers may not have formed a cluster:"
-    " check their arguments.",
+    " check their arguments and their logs.",
     "Read the servers' logs, under nodes/ in the run's directory.",
     is_tolerated=True,
     rule=STANDALONE,

@@ -315,16 +315,15 @@ class FaultNemesis:
         self, runner: FaultRunner, cluster_status: ClusterStatus, others: Sequence[FaultRunner]
     ) -> str | None:
         """Return the leader. If the fault needs one and it cannot be known, the nodes take turns standing in for it."""
-        is_electing = cluster_status.is_known and cluster_status.leader is None
-        partitioned = _nodes_targeted_by(other for other in others if other.kind.effect == "partitions")
-        if is_electing and runner.kind.effect == "shifts clocks" and self._leader in partitioned:
-            return self._leader  # the skew belongs to this failover, although its leader has already stepped down
+        scenario = runner.context.planned.scenario
+        related = [other for other in others if scenario and other.context.planned.scenario == scenario]
+        partitioned = _nodes_targeted_by(other for other in related if other.kind.effect == "partitions")
+        if cluster_status.is_known and runner.kind.effect == "shifts clocks" and self._leader in partitioned:
+            return self._leader  # the skew belongs to this failover, even if its leader has already been replaced
         targeted_fault = replace(runner.context.planned, target=runner.context.target, after=None)
         if cluster_status.is_known or not needs_leader(targeted_fault):
             return cluster_status.leader
         # The faults of a scenario share their stand-in, unless two of them are meant to replace a leader.
-        scenario = runner.context.planned.scenario
-        related = [other for other in others if scenario and other.context.planned.scenario == scenario]
         is_shared = bool(related) and not (_replaces_leader(runner) and any(map(_replaces_leader, related)))
         if not others or (runner.context.target == LEADER and not is_shared):
             self._stand_in_index += 1

@@ -213,10 +213,10 @@ def _describe(difference: Difference | None) -> str:
     Values that differed may look the same once they are redacted:
 
     >>> _describe(Difference(key="w7", answers={"n1": "***", "n2": "***"}))
-    'the replicas had different values, which are not shown'
+    'the differing values are not shown'
     """
     if difference is None or len(set(difference.answers.values())) < 2:
-        return "the replicas had different values, which are not shown"
+        return "the differing values are not shown"
     nodes_by_value: dict[str | None, list[str]] = {}
     for node, value in sorted(difference.answers.items()):
         nodes_by_value.setdefault(value, []).append(node)

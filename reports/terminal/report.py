@@ -71,7 +71,7 @@ from splitbrain.reports.text import (
     to_ascii,
 )
 from splitbrain.verdicts.anomalies import list_anomalies
-from splitbrain.verdicts.result import STANDALONE, Result
+from splitbrain.verdicts.result import Result
 from splitbrain.verdicts.states import find_weakest_violated
 from splitbrain.verdicts.verdict import Verdict, flatten_verdicts
 
@@ -508,8 +508,8 @@ class _ReportWriter:
         if result.outcome != "valid":
             yield self._format_reproduce_command(self._run)
         for gap in result.gaps:
-            if gap.rule == STANDALONE:
-                yield from self._wrapper.label("next", sanitize(gap.advice), "bold", max_lines=None)
+            if gap.is_warning and gap.advice:
+                yield from self._wrapper.label("next", sanitize(gap.advice, TEXT_LIMIT), "bold", max_lines=None)
         if result.is_worth_shrinking and not self._run.is_shrunk:
             yield _format_command("next", add_to_command(f"splitbrain shrink {path}"))
         if failover := self._find_untried_failover():

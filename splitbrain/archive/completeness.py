@@ -43,7 +43,7 @@ class NightlyProblem:
         detail: A sentence about what is missing, or what to do.
         job: The name of the job that it belongs to; "" if that is not there.
         exit_code: The summary's exit code is at least as urgent as this.
-        record: That of an unfinished run, if it left one.
+        record: The unfinished run's record, if it has one.
     """
 
     state: Literal["missing", "unfinished", "damaged", "stale", "failed"]

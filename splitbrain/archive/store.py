@@ -178,7 +178,7 @@ class Run:
         """
         if self.file("plan.json").exists() and not self.file("verdict.json").exists():
             raise UsageError(
-                f"{self.path}/verdict.json is missing: the run is still in progress, or it was killed."
+                f"{self.path}/verdict.json is missing: the run is still in progress, was killed, or has lost files."
                 " `splitbrain runs list` lists the finished runs."
             )
         return self.decode("verdict.json", Result)

@@ -66,7 +66,7 @@ function drawRole(state, ctx, role, middle) {
     text = "replaced";
   }
   if (role.is_inferred) text += "?";
-  if (role.is_time_ambiguous) text = `~\u00a0${text}`;
+  if (role.is_time_ambiguous) text = `~\u00a0${text}`; // drawWords must not leave the ~ alone
   const textLeft = Math.max(left, gutter);
   drawWords(ctx, text, textLeft + 5, middle + 0.5, right - textLeft - 8, isLeader ? palette["lead-ink"] : palette.bad);
 }

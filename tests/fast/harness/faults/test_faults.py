@@ -329,12 +329,13 @@ def test_without_a_leader_command_an_injection_names_no_role_and_no_phase():
 
 
 @pytest.mark.parametrize(("target", "skewed"), [("leader", ["n2"]), ("followers", ["n1", "n3"])])
-def test_the_skew_of_a_failover_keeps_its_targets_after_the_leader_steps_down(target, skewed):
+@pytest.mark.parametrize("successor", [None, "n1"])
+def test_the_skew_of_a_failover_keeps_its_targets_after_the_leader_steps_down(successor, target, skewed):
     faults = [
         PlannedFault(kind="partition", target="leader", until="served", scenario="1"),
         PlannedFault(kind="clock-skew", target=target, offset_ms=3000, scenario="1"),
     ]
-    query_status = AsyncMock(side_effect=[ClusterStatus("n2"), ClusterStatus(None)])
+    query_status = AsyncMock(side_effect=[ClusterStatus("n2"), ClusterStatus(successor)])
     nemesis = FaultNemesis(Plan(nodes=3), faults, FakeMachines(), query_status)
 
     async def inject_both():
