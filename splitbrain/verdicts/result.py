@@ -274,7 +274,7 @@ class Result(msgspec.Struct, frozen=True):
         truncated: A sentence when the history was truncated, the run was interrupted, or the system didn't recover
             before the final reads; else "".
         notes: Sentences on how a file was read: its ignored fields, or the verdict and the settings of its run
-            directory. For a run, on unchecked lost writes, a lasting split brain, or servers that formed no cluster.
+            directory. For a run, on unchecked lost writes or a lasting split brain.
     """
 
     outcome: Outcome
